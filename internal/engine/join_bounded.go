@@ -18,6 +18,8 @@ type BoundedSide[T any] struct {
 	JoinSide[T]
 	// Spans narrows the partners of a record within its join key. It is set for both sides or for neither.
 	Spans func(v T, add func(Span))
+	// ManySpans is set if a record can have more than one span, as for the elements of an array.
+	ManySpans bool
 	// Reduction may be set for one side with Spans, which must not be Outer.
 	Reduction *Reduction[T]
 }
@@ -146,6 +148,7 @@ func (j *boundedInput[T, Other, Out]) collect(v T) error {
 		return err
 	}
 	j.insert(j.key, j.buf[len(unmatched):])
+	j.reserveSpans(v)
 	if j.records.Full() {
 		return j.spill()
 	}
@@ -163,10 +166,31 @@ func (j *boundedInput[T, Other, Out]) insert(key, record []byte) {
 	first.last = number
 	first.count++
 	j.records.Grow(linkBytes)
-	// An index is built when a record is looked up, and it is then too late to spill.
-	if j.Spans != nil {
+}
+
+// reserveSpans counts the memory that a record will take in an index, which for a long array is far more than the
+// record itself. The index is built when a record is looked up, and it is then too late to spill. v is read only with
+// ManySpans.
+func (j *boundedInput[T, Other, Out]) reserveSpans(v T) {
+	switch {
+	case j.ManySpans:
+		j.Spans(v, func(Span) { j.records.Grow(spanBytes) })
+	case j.Spans != nil:
 		j.records.Grow(spanBytes)
 	}
+}
+
+// insertSorted puts an entry of the Sorter into the table.
+func (j *boundedInput[T, Other, Out]) insertSorted(key, record string) error {
+	j.buf = append(append(j.buf[:0], key...), record...)
+	j.insert(j.buf[:len(key)], j.buf[len(key):])
+	if j.ManySpans {
+		if err := j.load(key, record); err != nil {
+			return err
+		}
+	}
+	j.reserveSpans(j.decoded)
+	return nil
 }
 
 // spill moves the records to the Sorter, where all further records go too.
@@ -329,8 +353,9 @@ func (j *boundedInput[T, Other, Out]) finish() error {
 		var last string
 		for ; more && (j.records.Len() == 0 || !j.records.Full()); more = records.Next() {
 			last = records.Key
-			j.buf = append(append(j.buf[:0], last...), records.Value[1:]...)
-			j.insert(j.buf[:len(last)], j.buf[len(last):])
+			if err := j.insertSorted(last, records.Value[1:]); err != nil {
+				return err
+			}
 		}
 		if records.Err != nil {
 			return records.Err

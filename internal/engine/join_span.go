@@ -144,14 +144,12 @@ func (j *boundedInput[T, Other, Out]) indexOf(first int) (_ *spanIndex, err erro
 			high:   ends[len(s.Low):],
 			record: int32(number),
 		})
-		j.records.Grow(spanBytes)
 	}
 	for more := true; more; more = number != 0 {
 		_, record := j.records.At(number)
 		if j.decoded, err = j.decode(j.decoded, record); err != nil {
 			return nil, err
 		}
-		j.records.Grow(-spanBytes) // insert has expected one span
 		j.Spans(j.decoded, add)
 		if r := j.Reduction; r != nil && r.Summarize == nil {
 			j.orders = append(j.orders, make([]string, len(j.links)-len(j.orders))...)

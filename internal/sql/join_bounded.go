@@ -24,6 +24,7 @@ func (j *join) boundedOperator(r *run) func(*engine.Env, joining, sink) (sink, s
 				sides[side].Spans = j.timeSpans(side, sides[side].JoinSide)
 			case lookups != nil:
 				sides[side].Spans = j.compileSpans(r, side, lookups)
+				sides[side].ManySpans = len(lookups) > 1 || lookups[0].hasArrayOn(side)
 			}
 		}
 		if reduced != nil {

@@ -42,6 +42,10 @@ func (e joinEquality) hasArray() bool { return e.arrays != [2]bool{} }
 
 func (l joinLookup) hasBound(side int) bool { return l.bounds[side][left] != nil }
 
+func (l joinLookup) hasArrayOn(side int) bool {
+	return slices.ContainsFunc(l.equalities, func(e joinEquality) bool { return e.arrays[side] })
+}
+
 // isNarrow reports whether a lookup limits the partners from both ends.
 func (l joinLookup) isNarrow() bool {
 	return len(l.equalities) > 0 || l.distance != nil || l.hasBound(left) && l.hasBound(right)
