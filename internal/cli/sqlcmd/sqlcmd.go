@@ -114,7 +114,7 @@ func New(h command.Host) *cobra.Command {
 		"read an input whose rows may be wrong, such as a failed view or a suspended table")
 	flags.Var(&c.memory, "memory",
 		"`size` of the memory that the command may use; further state goes to temporary files in $TMPDIR "+
-			"(default: an eighth of the machine's, from 256MB to 2GB)")
+			"(default: an eighth of the machine's or container's, from 256MB to 2GB)")
 	flags.Var(&c.zone, "time-zone", "the `zone`, such as Europe/Oslo, of days and of times without an offset")
 	flags.StringVar(&c.registry, "registry", "",
 		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+registryEnv+")")
