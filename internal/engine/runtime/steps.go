@@ -241,6 +241,10 @@ func (p *preflight) abandonedTopics(ctx context.Context, described map[uint32]bo
 	unknown := maps.Clone(described)
 	for _, c := range p.plan.Topology.Contents {
 		delete(unknown, c.ID())
+		delete(unknown, c.LineageID())
+	}
+	for _, topic := range p.plan.Topics {
+		delete(unknown, task.PartitionersID(topic.Name))
 	}
 	if len(unknown) > 0 {
 		all, _ := listTopics(ctx, p.conn.cl) // if that fails, the topics with offsets are still checked

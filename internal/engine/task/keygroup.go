@@ -143,7 +143,7 @@ func (t *Task) checkKeys(in *input, batch []topology.Record) error {
 func (t *Task) describePartitioners(b []byte, stored map[uint32][]byte) []byte {
 	for i := range t.inputs {
 		in := &t.inputs[i]
-		id := partitionersID(in.topic.Name)
+		id := PartitionersID(in.topic.Name)
 		delete(stored, id)
 		if in.keyGroup != nil {
 			in.described = in.keyGroup.Fitting()
@@ -153,11 +153,12 @@ func (t *Task) describePartitioners(b []byte, stored map[uint32][]byte) []byte {
 	return b
 }
 
-func partitionersID(topic string) uint32 { return crc32.ChecksumIEEE([]byte(topic + ":partitioners")) }
+// PartitionersID returns the number that identifies the set of a topic in offset metadata.
+func PartitionersID(topic string) uint32 { return crc32.ChecksumIEEE([]byte(topic + ":partitioners")) }
 
 // StoredPartitioners returns the set that a task has committed for a topic.
 func StoredPartitioners(descriptions map[uint32][]byte, topic string) (fitting Partitioners, found bool) {
-	data, found := descriptions[partitionersID(topic)]
+	data, found := descriptions[PartitionersID(topic)]
 	d := decoder{b: data}
 	return Partitioners(d.int()), found
 }
