@@ -25,7 +25,9 @@ import (
 // stored for it.
 //
 // Topics that reach the same store, through [Stream.Merge] or because processors share the store, need the
-// same partition count and partitioner, as in a join.
+// same partition count and partitioner, as in a join. If records reach a store with the keys of their topic, [Run]
+// fails unless a common partitioner has placed them. For state that is meant for one partition, add
+// "TOPIC:partitions" to [Config.AcceptChanges].
 func Process[K, V, K2, V2 any](
 	s Stream[K, V], name string, open func(*Context[K2, V2]) func(Record[K, V]) error, uses ...Resource,
 ) Stream[K2, V2] {

@@ -209,7 +209,8 @@ type Status struct {
 	LastError string
 	// Truncations counts the times since Run began that a topic had lost records that the instance had read,
 	// as after an unclean leader election. An application without state continues where the logs diverge, and
-	// one with state only with an entry in [Config.AcceptChanges]. LastTruncation names the partition and the offsets of the last one.
+	// one with state only with an entry in [Config.AcceptChanges]. LastTruncation names the partition
+	// and the offsets of the last one.
 	Truncations    int64
 	LastTruncation string
 }
