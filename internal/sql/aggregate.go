@@ -24,6 +24,8 @@ type aggregate struct {
 
 	// sets has, for each grouping set of the query's GROUP BY, the indexes of its keys. Only the planner uses it.
 	sets [][]int
+	// callIndex finds the calls while they are bound.
+	callIndex exprIndex
 
 	closing  closing // empty unless the query is live and groups by a window
 	updating bool    // results are emitted at once, and retracted when they change
@@ -103,6 +105,8 @@ func (a *aggregate) needsSet(e *expr) bool {
 type aggregation = engine.Aggregation[value.Row, *accumulator, value.Row]
 
 func (a *aggregate) start(r *run, out sink) {
+	out, started := r.copyable(a, a.span, len(a.columns), out)
+	defer started()
 	f := newAggregator(r, a.from, a.keys, a.stars, a.calls, a.needsSet)
 	spec := aggregation{
 		Key:    f.appendKey,

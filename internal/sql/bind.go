@@ -71,6 +71,8 @@ type binder struct {
 	subqueries []*subquery  // see opSubquery
 	framed     []framedCall // see opOver
 	inWindow   bool         // the arguments of an aggregate with OVER are being bound
+
+	outputIndexes map[outputList]map[string][]int // see indexOf
 }
 
 // fail records the first error. It returns NULL, so that a caller can go on with a valid expression.

@@ -73,6 +73,7 @@ func (b *binder) rename(outputs []output, names []syntax.Name) []output {
 			break
 		}
 		outputs[i].name = name.Text
+		clear(b.outputIndexes)
 	}
 	return outputs
 }

@@ -146,7 +146,7 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 		case e.op == opGrouping:
 			return b.groupingMask(g, e)
 		case e.isAggregate():
-			if i = slices.IndexFunc(g.calls, e.equal); i < 0 {
+			if i = g.callIndex.find(g.calls, e); i < 0 {
 				i = len(g.calls)
 				g.calls = append(g.calls, e)
 				g.columns = append(g.columns, g.columnFor(e))

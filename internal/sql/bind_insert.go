@@ -193,6 +193,7 @@ func (b *binder) columnNames(s syntax.Statement, outputs []output) []syntax.Name
 			found := named(d.names, syntax.Name{Text: o.name}, func(n syntax.Name) string { return n.Text })
 			if len(found) > 0 && !o.star {
 				outputs[i].name = found[0].Text
+				clear(b.outputIndexes)
 			}
 		}
 		return nil

@@ -31,7 +31,7 @@ func (d *decoder) paths(*decode.Schema) (paths []decode.Path, ok bool) {
 		if len(c.path) == 0 && c.pseudo != "" {
 			continue
 		}
-		path := decode.Path{Column: i}
+		path := decode.Path{Column: i, Members: c.members}
 		for _, name := range c.path {
 			path.Steps = append(path.Steps, decode.Step{Name: name.Text, Exact: name.Quoted})
 		}

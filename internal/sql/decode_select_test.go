@@ -26,12 +26,19 @@ func TestSelectionsGiveTheRowsOfWholeValues(t *testing.T) {
 		protoEvent = `message Envelope { Row before = 1; Row after = 2; string op = 3; int64 ts_ms = 4; Source source = 5; }
 			message Source { int64 lsn = 1; }` + protoRow
 		columns = "CREATE TABLE t (id int PRIMARY KEY, name text, at jsonb, other int)"
+
+		avroOrder = `{"type":"record","name":"Order","fields":[{"name":"id","type":"int"},
+			{"name":"items","type":{"type":"array","items":["null",` + avroRow + `]}},{"name":"note","type":"string"}]}`
+		protoOrder = `message Order { int32 id = 1; repeated Row items = 2; string note = 3; }` + protoRow
+		unnested   = " FROM t, unnest(t.items) i"
 	)
-	var rows, events []string
+	var rows, events, orders []string
 	for i := range 30 {
 		at := []string{"null", fmt.Sprintf(`{"zip":%d}`, i)}[i%2]
 		row := fmt.Sprintf(`{"id":%d,"Name":"n%d","at":%s,"__deleted":"%t"}`, i%7, i, at, i%9 == 8)
 		rows = append(rows, row)
+		items := strings.Join(rows[i-i%4:i], ",")
+		orders = append(orders, fmt.Sprintf(`{"id":%d,"items":[%s],"note":"n"}`, i, items))
 		change := `"op":"u","before":null,"after":` + row
 		if i%9 == 8 {
 			change = `"op":"d","after":null,"before":` + row
@@ -45,6 +52,15 @@ func TestSelectionsGiveTheRowsOfWholeValues(t *testing.T) {
 	}{
 		{avroRow, protoRow, rows, "SELECT _offset, id, name, at.zip, at.none FROM t"},
 		{avroRow, protoRow, rows, `SELECT *, at, "name" FROM t WHERE id > 2`},
+		{avroOrder, protoOrder, orders, "SELECT t.note, i.name, i.at.zip, i->>'name', i.none" + unnested},
+		{avroOrder, protoOrder, orders, "SELECT count(*)" + unnested},
+		{avroOrder, protoOrder, orders, "SELECT i.id, i" + unnested},
+		{avroOrder, protoOrder, orders, "SELECT i.id, t.items[1]" + unnested},
+		{avroOrder, protoOrder, orders, "SELECT i.id, t.ITEMS" + unnested},
+		{avroOrder, protoOrder, orders, "SELECT i.id, j.name" + unnested + ", unnest(t.items) j"},
+		{avroOrder, protoOrder, orders, "SELECT i.id, (SELECT count(*) FROM jsonb_object_keys(i))" + unnested},
+		{avroOrder, protoOrder, orders, "SELECT i.id" + unnested + " UNION ALL SELECT i.at.zip" + unnested},
+		{avroOrder, protoOrder, orders, "SELECT i.id::text" + unnested + " UNION ALL SELECT i::text" + unnested},
 		{avroRow, protoRow, rows, columns + "; SELECT * FROM t ORDER BY id"},
 		{avroRow, protoRow, rows, columns + " WITH (format = 'debezium'); SELECT * FROM t ORDER BY id"},
 		{avroEvent, protoEvent, events, columns + " WITH (format = 'debezium'); SELECT * FROM t ORDER BY id"},

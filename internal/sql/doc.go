@@ -25,7 +25,7 @@
 // The files, in the order in which a query passes through them:
 //
 //	entry        query.go, persistent.go, settings.go, condition.go
-//	binding      bind*.go, scope.go, expr.go
+//	binding      bind*.go, scope*.go, expr.go
 //	tables       table*.go, latest.go, origin.go, catalog*.go
 //	nodes        node.go, scan*.go, window.go, aggregate*.go, combine.go, join*.go, sort.go, exchange.go, values.go
 //	indexes      lookup*.go

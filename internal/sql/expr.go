@@ -33,6 +33,7 @@ type column struct {
 	path     []syntax.Name // otherwise the path of a field; empty for the whole record
 	optional bool          // there is no warning if no record has the field
 	spelled  value.Type    // json or json[] if the field is read with its spelling; see spelling.go
+	members  []string      // nil, or all that the query reads of an array's elements; see scan_elements.go
 }
 
 func (c *column) isField() bool { return c.scan != nil && c.pseudo == "" }
@@ -255,11 +256,22 @@ func (e *expr) comparedWith(c *column) (op string, v value.Value, ok bool) {
 // withColumns returns a copy of columns, extended by the further columns that the expressions use.
 func withColumns(columns []*column, exprs ...*expr) []*column {
 	columns = slices.Clone(columns)
+	var known map[*column]bool // nil for a few expressions
+	if len(exprs) > fewItems {
+		known = make(map[*column]bool, len(columns)+len(exprs))
+		for _, c := range columns {
+			known[c] = true
+		}
+	}
 	for _, e := range exprs {
 		// only serves as a walk over the columns here.
 		e.only(func(c *column) bool {
-			if !slices.Contains(columns, c) {
-				columns = append(columns, c)
+			if known == nil && slices.Contains(columns, c) || known[c] {
+				return true
+			}
+			columns = append(columns, c)
+			if known != nil {
+				known[c] = true
 			}
 			return true
 		})

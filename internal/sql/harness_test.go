@@ -61,6 +61,7 @@ type memorySource struct {
 	setup
 	topics
 	unfinished atomic.Int32
+	polled     atomic.Int64
 	cancel     func()
 }
 
@@ -133,6 +134,7 @@ func (r *memoryReader) Poll(ctx context.Context) (sql.Fetch, error) {
 		f.Partitions = append(f.Partitions, sql.PartitionState{ID: p, Active: !idle, AtEnd: idle})
 	}
 	r.next = end
+	r.source.polled.Add(int64(len(f.Records)))
 	if r.idle == 4 { // the third was accepted, so the second has been processed
 		if r.source.unfinished.Add(-1) == 0 {
 			r.source.cancel()
@@ -173,6 +175,7 @@ type result struct {
 	written, onDisk int // the bytes in all files: now, and at most
 	retracts        bool
 	columns         int
+	polled          int64 // the records that the query has read
 	discard         bool
 }
 
@@ -222,8 +225,9 @@ func (s setup) run(tb testing.TB, data topics, text string) (*result, error) {
 	if s.memory == 0 {
 		s.memory = 1 << 30
 	}
+	source := &memorySource{setup: s, topics: data, cancel: cancel}
 	q, err := sql.Prepare(ctx, statements[0], sql.Options{
-		Source: &memorySource{setup: s, topics: data, cancel: cancel}, Now: wallClock, Strict: s.strict,
+		Source: source, Now: wallClock, Strict: s.strict,
 		Follow: s.follow, Grace: s.grace, Idle: time.Minute, Memory: s.memory, Batch: s.batch,
 		Corrections: s.corrections, Zone: s.zone, NullOnError: s.lenient, Functions: functionIndex,
 		Warn:   func(w string) { r.warnings = append(r.warnings, w) },
@@ -244,6 +248,7 @@ func (s setup) run(tb testing.TB, data topics, text string) (*result, error) {
 	if err = q.Run(ctx, r); s.follow && errors.Is(err, context.Canceled) {
 		err = nil
 	}
+	r.polled = source.polled.Load()
 	if open != 0 {
 		tb.Errorf("%s\nleft %d temporary files open", text, open)
 	}

@@ -39,6 +39,9 @@ type input struct {
 	finished  bool // the history has ended, or the operators need no more
 	// aggregated is the number of aggregates that its rows pass through.
 	aggregated int
+	// steps are the steps above it that may have copies, from the top down; see run_copies.go.
+	steps     []*stepCopy
+	isLimited bool // a LIMIT above it may end it early
 	// passesGuards tests scan.guards. It is nil until a record is bad.
 	passesGuards func(value.Row) bool
 
@@ -55,7 +58,7 @@ type input struct {
 }
 
 func newInput(r *run, s *scan, out sink) *input {
-	in := &input{scan: s, run: r, out: out, watermark: engine.Start}
+	in := &input{scan: s, run: r, out: out, watermark: engine.Start, isLimited: r.limits > 0}
 	_, _, in.remaining = s.reader.Extent()
 	decoders := 1
 	// An index lookup has few records, and a cached table has none to decode.

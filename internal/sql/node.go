@@ -144,6 +144,7 @@ type project struct {
 	input   node
 	columns []*column
 	exprs   []*expr // of the columns
+	index   exprIndex
 	// raises has no effect. The last step of some stored plans has it, and a runner rejects an unknown field.
 	raises bool
 	// spelled is set in the last step of a persistent query that reads or writes json with its exact text; see
@@ -169,7 +170,7 @@ func exactLayout(n node) node {
 // compute returns the column with the value of e. It adds a column unless the node already computes an equal
 // expression.
 func (p *project) compute(e *expr) *column {
-	i := slices.IndexFunc(p.exprs, e.equal)
+	i := p.index.find(p.exprs, e)
 	if i < 0 {
 		i = len(p.exprs)
 		p.exprs = append(p.exprs, e)
@@ -197,7 +198,13 @@ func (p *project) bound(e *expr, claim bool) (int64, bool) {
 
 // results returns the expression of each column of the layout, in terms of the input.
 func (p *project) results() []*expr {
-	return each(p.layout, func(c *column) *expr { return ref(c, p.span).substitute(p.columns, p.exprs) })
+	position := positionsIn(p.columns)
+	return each(p.layout, func(c *column) *expr {
+		if i := position(c); i >= 0 {
+			return p.exprs[i]
+		}
+		return ref(c, p.span)
+	})
 }
 
 func (p *project) prune(needed []*column) []*column {
@@ -463,7 +470,8 @@ func (u *union) bound(e *expr, claim bool) (int64, bool) {
 }
 
 func (u *union) results(input int) []*expr {
-	return each(u.layout, func(c *column) *expr { return u.exprs[input][slices.Index(u.columns, c)] })
+	position := positionsIn(u.columns)
+	return each(u.layout, func(c *column) *expr { return u.exprs[input][position(c)] })
 }
 
 func (u *union) prune(needed []*column) []*column {

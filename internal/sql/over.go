@@ -102,6 +102,8 @@ func (o *over) describe(q *Query) (string, []node) {
 }
 
 func (o *over) start(r *run, out sink) {
+	out, started := r.copyable(o, o.span, len(o.from)+len(o.columns), out)
+	defer started()
 	c := r.compiler(o.from)
 	order := c.orderKey(o.order, o.directions)
 	codec := value.RowCodec{Width: len(o.from) + len(o.calls)}

@@ -375,6 +375,7 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	q.root.prune(result.columns)
 	result.into = q.storedInto()
 	q.addChecks()
+	q.narrowElements()
 	result.spelled = q.Persistent && q.hasSpelledColumns()
 }
 

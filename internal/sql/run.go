@@ -73,6 +73,7 @@ type run struct {
 
 	reductions map[*join]*reduction // see join_reduce.go
 	joinForms  map[int][]keyForms   // by check.join
+	recorded   *store.Share         // the memory of all recordings, or nil; see run_replay.go
 
 	fetched      time.Time       // the time of the last fetch
 	failingTimer gapTimer        // of problems.failing
@@ -246,8 +247,10 @@ func (r *run) readAll() error {
 	shorterFirst := func(a, b *input) int {
 		return cmp.Or(cmp.Compare(a.remaining, b.remaining), cmp.Compare(b.aggregated, a.aggregated))
 	}
-	for _, in := range slices.SortedStableFunc(slices.Values(r.inputs), shorterFirst) {
-		if err := r.read([]*input{in}); err != nil {
+	inputs := slices.SortedStableFunc(slices.Values(r.inputs), shorterFirst)
+	r.planReplays(inputs)
+	for _, in := range inputs {
+		if err := r.readOrReplay(in); err != nil {
 			return err
 		}
 	}

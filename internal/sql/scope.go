@@ -119,7 +119,7 @@ func PseudoColumns() []string {
 // resolve finds a name among the named columns, then the pseudo-columns, then the fields of a topic.
 func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 	var found []*expr
-	for _, o := range named(s.outputs(), name, func(o output) string { return o.name }) {
+	for _, o := range b.outputsNamed(s, name) {
 		// A column that a subquery selects twice is not ambiguous.
 		if len(found) == 0 || found[0].col != o.col {
 			found = append(found, ref(o.col, at))

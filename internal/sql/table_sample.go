@@ -3,6 +3,7 @@ package sql
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -70,14 +71,45 @@ func HasRecordsOfTable(ctx context.Context, source Source, topic string) (found 
 func readSample(
 	ctx context.Context, source Source, topic string, seen map[int32]int64, f func(*kgo.Record) error,
 ) (map[int32]int64, error) {
+	// Stopping at the limit would leave out the newest records. So as soon as the sample is likely to exceed it, the
+	// read starts again nearer to the end.
+	var records, size int64
+	ends, err := readSampled(ctx, source, topic, Sampling{sampledRecords, seen}, func(r *kgo.Record, all int64) error {
+		records++
+		size += int64(len(r.Value))
+		if size > sampledBytes/8 && all > fewestSampled && size/records > sampledBytes/all {
+			return errLargeSample
+		}
+		return f(r)
+	})
+	if !errors.Is(err, errLargeSample) {
+		return ends, err
+	}
+	fewer := Sampling{max(sampledBytes/(size/records), fewestSampled), seen}
+	return readSampled(ctx, source, topic, fewer, func(r *kgo.Record, _ int64) error { return f(r) })
+}
+
+// A sample of large records has fewer of them: about sampledBytes of values, but at least fewestSampled records.
+const (
+	sampledBytes  = 4 << 20
+	fewestSampled = 100
+)
+
+var errLargeSample = errors.New("the sample is too large")
+
+// readSampled is one attempt of readSample. It also passes f the number of offsets in the sample.
+func readSampled(
+	ctx context.Context, source Source, topic string, sampling Sampling, f func(*kgo.Record, int64) error,
+) (map[int32]int64, error) {
 	request := tailRequest(topic, longTail)
-	request.Sampling = &Sampling{Records: sampledRecords, Seen: seen}
+	request.Sampling = &sampling
 	r, err := source.Open(ctx, request)
 	if err != nil {
 		return nil, err
 	}
 	defer r.Close()
-	if err := readHistory(ctx, r, f); err != nil {
+	_, _, offsets := r.Extent()
+	if err := readHistory(ctx, r, func(record *kgo.Record) error { return f(record, offsets) }); err != nil {
 		return nil, err
 	}
 	ends := map[int32]int64{}

@@ -58,14 +58,24 @@ func (s Sample) Extended(ctx context.Context, topic string, o Options) (Sample, 
 		if decode.IsTemporary(err) {
 			return err
 		}
-		if err != nil || p.Value().Kind != value.Object {
+		var object value.Value
+		if err == nil {
+			object = p.Value()
+		}
+		if object.Kind != value.Object {
 			hasOtherValues = hasOtherValues || r.Value != nil
 			_, hasSchema := decode.FrameOf(r, decode.ValuePart)
 			lacksSchemas = lacksSchemas || hasSchema && err != nil
 			return nil
 		}
-		for it := withKinds(p.Value(), r).Items(); it.Next(); {
-			i, known := index[it.Name()]
+		i := -1
+		for it := withKinds(object, r).Items(); it.Next(); {
+			// Most records have their fields in the same order.
+			i++
+			known := i < len(columns) && columns[i].Name == it.Name()
+			if !known {
+				i, known = index[it.Name()]
+			}
 			// A field named like a pseudo-column, such as _key, would hide that pseudo-column.
 			if !known && (len(columns) == maxSampledColumns || slices.Contains(PseudoColumns(), it.Name())) {
 				continue
@@ -77,8 +87,10 @@ func (s Sample) Extended(ctx context.Context, topic string, o Options) (Sample, 
 				index[name] = i
 				columns = append(columns, pgcatalog.Column{Name: name})
 			}
-			columns[i].Type = widerType(columns[i].Type, sampledType(it.Value(), p.Schema.Field(it.Name())))
-			columns[i].Schemas = versions(columns[i].Schemas).with(p.Schema.Field(it.Name()))
+			c := &columns[i]
+			field := p.Schema.Field(c.Name)
+			c.Type = widerType(c.Type, sampledType(it.Value(), field))
+			c.Schemas = versions(c.Schemas).with(field)
 		}
 		return nil
 	})

@@ -24,6 +24,9 @@ type Step struct {
 type Path struct {
 	Column int
 	Steps  []Step
+	// Members may be nil. Otherwise, if the value is an array of structs, the elements may lack all fields whose names
+	// differ from these by more than case.
+	Members []string
 }
 
 // A Pick is what a selection needs of one place in a schema.
@@ -32,6 +35,8 @@ type Pick struct {
 	// the needed fields in ascending order. Both are empty if no path goes on into a field.
 	Fields []*Pick
 	Picked []int
+	// Elements is set for an array of structs whose value needs only the Picked fields of each element.
+	Elements *Pick
 
 	// paths need the value at this place. They have steps left if the schema does not fix its members, as for a map.
 	paths []Path
@@ -52,6 +57,7 @@ func newPick(s *Schema, paths []Path) *Pick {
 	p := &Pick{}
 	if !s.IsStruct() {
 		p.paths = paths
+		p.Elements = pickOfElements(s, paths)
 		return p
 	}
 	inFields := make([][]Path, len(s.Fields))
@@ -66,13 +72,30 @@ func newPick(s *Schema, paths []Path) *Pick {
 			i = lastFolded(s.Fields, step.Name)
 		}
 		if i >= 0 {
-			inFields[i] = append(inFields[i], Path{path.Column, path.Steps[1:]})
+			inFields[i] = append(inFields[i], Path{path.Column, path.Steps[1:], path.Members})
 		}
 	}
 	p.Fields = make([]*Pick, len(s.Fields))
 	for i, inField := range inFields {
 		if inField != nil {
 			p.Fields[i] = newPick(s.Fields[i].Schema, inField)
+			p.Picked = append(p.Picked, i)
+		}
+	}
+	return p
+}
+
+func pickOfElements(s *Schema, paths []Path) *Pick {
+	needsAll := func(p Path) bool { return p.Members == nil || len(p.Steps) > 0 }
+	hasStructs := s.Kind == value.Array && !s.Converts() && s.Elem != nil && s.Elem.IsStruct()
+	if !hasStructs || slices.ContainsFunc(paths, needsAll) {
+		return nil
+	}
+	p := &Pick{Fields: make([]*Pick, len(s.Elem.Fields))}
+	for i, f := range s.Elem.Fields {
+		isField := func(name string) bool { return strings.EqualFold(name, f.Name) }
+		if slices.ContainsFunc(paths, func(path Path) bool { return slices.ContainsFunc(path.Members, isField) }) {
+			p.Fields[i] = &Pick{}
 			p.Picked = append(p.Picked, i)
 		}
 	}

@@ -62,6 +62,13 @@ func (s *avroSelector) pick(n *avroNode, p *decode.Pick, depth int) {
 }
 
 func (s *avroSelector) set(n *avroNode, p *decode.Pick, depth int) {
+	if n.kind == avroArray && p.Elements != nil {
+		text := s.appendElements(s.selection.Buffer(), n, p.Elements, depth)
+		if s.err == nil {
+			s.selection.SetText(p, text)
+		}
+		return
+	}
 	if n.kind > avroUnion {
 		if text, err := s.appendNested(s.selection.Buffer(), n, depth); err != nil {
 			s.fail(err)
@@ -75,6 +82,57 @@ func (s *avroSelector) set(n *avroNode, p *decode.Pick, depth int) {
 	} else {
 		s.selection.Set(p, v)
 	}
+}
+
+// appendElements appends an array of records with only their picked fields.
+func (s *avroSelector) appendElements(dst []byte, n *avroNode, p *decode.Pick, depth int) []byte {
+	if !s.mayNest(depth + 1) {
+		return nil
+	}
+	dst = append(dst, '[')
+	var total int64
+	for count := s.block(n, 0); count > 0; count = s.block(n, total) {
+		total += count
+		for ; count > 0 && s.err == nil; count-- {
+			dst = append(s.appendPicked(dst, n.children[0], p, depth+1), ',')
+			if len(dst) > decode.MaxBytes {
+				s.fail(decode.CheckLimits(dst, 0))
+			}
+		}
+	}
+	return closeWith(dst, ']')
+}
+
+func (s *avroSelector) appendPicked(dst []byte, n *avroNode, p *decode.Pick, depth int) []byte {
+	if n.kind == avroUnion {
+		i := s.index(n)
+		if i < 0 {
+			return dst
+		}
+		n = n.children[i]
+	}
+	if n.kind != avroRecord { // an optional record may be null
+		text, err := s.appendValue(dst, n, depth)
+		if err != nil {
+			s.fail(err)
+		}
+		return text
+	}
+	dst = append(dst, '{')
+	next := 0
+	for _, i := range p.Picked {
+		s.skip(n.children[next:i], depth+1)
+		text, err := s.appendValue(append(dst, n.labels[i]...), n.children[i], depth+1)
+		if err != nil {
+			s.fail(err)
+			return dst
+		}
+		dst = text
+		dst = append(dst, ',')
+		next = i + 1
+	}
+	s.skip(n.children[next:], depth+1)
+	return closeWith(dst, '}')
 }
 
 func (s *avroSelector) mayNest(depth int) bool {

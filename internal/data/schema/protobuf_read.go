@@ -72,31 +72,37 @@ func (r *protoReader) appendObject(
 	}
 	start := len(dst)
 	dst = append(dst, '{')
-	omitsUnset := r.style.isProtobufJSON()
-	for i, f := range m.fields {
-		first := r.slots[frame.slots+i].first
-		isSet := first != 0
-		if !isSet && (f.isExtension || f.hasPresence && omitsUnset) {
-			continue
+	for _, f := range m.fields {
+		if dst, err = r.appendMember(dst, f, frame, depth); err != nil {
+			return nil, err
 		}
-		dst = append(dst, f.labels[r.style]...)
-		switch {
-		case !isSet && f.hasPresence:
-			dst = append(dst, "null"...)
-		case f.isPlain && !f.isList && r.style == typedStyle:
-			dst = r.appendPlain(dst, f, &r.items[first])
-		default:
-			if dst, err = r.appendField(dst, f, r.items[first], isSet, depth+1); err != nil {
-				return nil, inField(string(f.of.Name()), depth, err)
-			}
-		}
-		dst = append(dst, ',')
 	}
 	dst = closeWith(dst, '}')
 	if r.style != typedStyle {
 		return dst, nil
 	}
 	return s.FinishObject(dst, start)
+}
+
+// appendMember appends a field of an open message with its name and a comma, unless the style omits it.
+func (r *protoReader) appendMember(dst []byte, f *protoField, frame protoFrame, depth int) (_ []byte, err error) {
+	first := r.slots[frame.slots+f.index].first
+	isSet := first != 0
+	if !isSet && (f.isExtension || f.hasPresence && r.style.isProtobufJSON()) {
+		return dst, nil
+	}
+	dst = append(dst, f.labels[r.style]...)
+	switch {
+	case !isSet && f.hasPresence:
+		dst = append(dst, "null"...)
+	case f.isPlain && !f.isList && r.style == typedStyle:
+		dst = r.appendPlain(dst, f, &r.items[first])
+	default:
+		if dst, err = r.appendField(dst, f, r.items[first], isSet, depth+1); err != nil {
+			return nil, inField(string(f.of.Name()), depth, err)
+		}
+	}
+	return append(dst, ','), nil
 }
 
 // appendPlain is a shortcut of appendScalar for the usual fields in the typed style.

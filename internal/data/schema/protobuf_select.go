@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"time"
 
 	"ottla.dev/ottla/internal/data/decode"
@@ -55,13 +56,45 @@ func (s *protoSelector) pickFields(m *protoMessage, item protoItem, p *decode.Pi
 		field := p.Picked[i]
 		err = s.pickField(m.fields[field], frame, p.Fields[field], depth+1)
 	}
+	if err == nil {
+		err = s.checkUnpicked(m, frame, p, depth)
+	}
+	s.close(frame)
+	return err
+}
+
+func (s *protoSelector) checkUnpicked(m *protoMessage, frame protoFrame, p *decode.Pick, depth int) (err error) {
 	for _, f := range m.checked {
 		if first, isSet := s.first(frame, f.index); err == nil && p.Field(f.index) == nil && (isSet || !f.hasPresence) {
 			err = s.check(f, first, isSet, depth+1)
 		}
 	}
-	s.close(frame)
 	return err
+}
+
+// appendElements appends a list of messages in the object form with only their picked fields.
+func (s *protoSelector) appendElements(
+	dst []byte, m *protoMessage, first protoItem, p *decode.Pick, depth int,
+) ([]byte, error) {
+	dst = append(dst, '[')
+	for item := range s.each(first) {
+		frame, err := s.open(m, item, keepsPicked, p, depth)
+		if err != nil {
+			return nil, err
+		}
+		dst = append(dst, '{')
+		for _, i := range p.Picked {
+			if dst, err = s.appendMember(dst, m.fields[i], frame, depth); err != nil {
+				return nil, err
+			}
+		}
+		dst = append(closeWith(dst, '}'), ',')
+		if err := cmp.Or(s.checkUnpicked(m, frame, p, depth), decode.CheckLimits(dst, 0)); err != nil {
+			return nil, err
+		}
+		s.close(frame)
+	}
+	return closeWith(dst, ']'), nil
 }
 
 func (s *protoSelector) pickField(f *protoField, frame protoFrame, p *decode.Pick, depth int) error {
@@ -75,7 +108,13 @@ func (s *protoSelector) pickField(f *protoField, frame protoFrame, p *decode.Pic
 			s.selection.Set(p, v)
 			return nil
 		}
-		text, err := s.appendField(s.selection.Buffer(), f, first, isSet, depth)
+		var text []byte
+		var err error
+		if p.Elements != nil && isSet && f.isList && f.message.forms[typedStyle] == objectForm {
+			text, err = s.appendElements(s.selection.Buffer(), f.message, first, p.Elements, depth+1)
+		} else {
+			text, err = s.appendField(s.selection.Buffer(), f, first, isSet, depth)
+		}
 		if err != nil {
 			return err
 		}
