@@ -44,7 +44,8 @@ func (d *decoder) keepWrittenDigits() {
 
 // checkRecords raises the errors of the bad records in the batch of d, and removes the tombstones that the scan skips.
 // If an error ends the query, the batch ends before its record, and the caller returns the error after it has pushed
-// the rows, which may satisfy a LIMIT.
+// the rows, which may satisfy a LIMIT. A view removes a broken record instead, since its row of NULLs could raise
+// further errors, which would outlast the acceptance of the loss.
 func (in *input) checkRecords(d *decoder) (err error) {
 	if len(d.noted) == 0 {
 		return nil
@@ -53,27 +54,36 @@ func (in *input) checkRecords(d *decoder) (err error) {
 		in.passesGuards = in.run.quietCompiler(in.layout).condition(in.guards...)
 	}
 	row := 0
+	broken := map[*kgo.Record]bool{}
 	for _, bad := range d.noted {
 		row += slices.Index(d.records[row:], bad.Record) // both are in the order of the batch
 		if !in.run.problems.raises || !d.failsAt(bad.kind) || !in.passesGuards(d.batch[row].Value) {
 			continue
 		}
-		if err = in.run.problems.raiseRecord(bad.describe(in.topic)); err != nil {
+		// If the topic has the changes of a view, all its records are misread, so that is no loss to accept.
+		if in.run.skipsBroken() && bad.kind != viewChange {
+			in.run.task.skipBroken(bad.describeFault(in.topic))
+			broken[bad.Record] = true
+		} else if err = in.run.problems.raiseRecord(bad.describe(in.topic)); err != nil {
 			d.records = d.records[:row]
 			d.batch = d.batch[:row]
 			break
 		}
 	}
-	if in.skipsTombstones {
-		d.removeTombstones()
+	if in.skipsTombstones || len(broken) > 0 {
+		d.removeRecords(func(r *kgo.Record) bool { return in.skipsTombstones && r.Value == nil || broken[r] })
 	}
 	return err
 }
 
-func (d *decoder) removeTombstones() {
+// skipsBroken reports whether the run is that of a view which raises errors. Any other run that does ends at a broken
+// record.
+func (r *run) skipsBroken() bool { return r.task != nil && r.problems.failing != nil }
+
+func (d *decoder) removeRecords(isRemoved func(*kgo.Record) bool) {
 	records := make([]*kgo.Record, 0, len(d.records)) // the old slice belongs to the fetch
 	for i, r := range d.records {
-		if r.Value != nil {
+		if !isRemoved(r) {
 			d.batch[len(records)] = d.batch[i]
 			records = append(records, r)
 		}
@@ -99,12 +109,16 @@ func (b badRecord) describe(topic string) string {
 	if b.kind == viewChange {
 		return describeViewChanges(topic)
 	}
+	return b.describeFault(topic) + "; exclude it by a condition on _offset, _partition or _value"
+}
+
+func (b badRecord) describeFault(topic string) string {
 	text := fmt.Sprintf("the record at offset %d of partition %d of topic %s has %s",
 		b.Offset, b.Partition, topic, describeBadKind(b.kind))
 	if b.cause != nil {
 		text += " (" + syntax.Printable(b.cause.Error()) + ")"
 	}
-	return text + "; exclude it by a condition on _offset, _partition or _value"
+	return text
 }
 
 // raiseRecord is raise for a record, and returns the error if it ends the query. A topic cannot retract a record, so

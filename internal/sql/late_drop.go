@@ -7,20 +7,24 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // A view that has dropped a row from last year as too late differs from its query, but only in last year's windows. So
 // a task notes each drop with the ranges of time in which the view's rows may be wrong, and runners report these notes.
 // A query of the view fails unless its conditions exclude the ranges, or a user has accepted the loss. late_reach.go
-// finds the ranges.
+// finds the ranges. A view notes a broken record that it skips in the same way, but without ranges.
 
-// A Drop stands for one or more rows that a persistent query has dropped as too late.
+// A Drop stands for one or more rows that a persistent query has dropped, as too late or as broken.
 type Drop struct {
 	// At is the wall time of the last of these drops, in milliseconds.
 	At int64 `json:"at_ms"`
 	// Ranges has timestamp columns of the result. In each wrong or missing row, all of them are NULL or in their ranges.
 	// If it is empty, any row may be affected.
 	Ranges map[string]TimeRange `json:"ranges,omitempty"`
+	// Broken means that the rows were broken records. Record describes one of them, and may quote its values.
+	Broken bool   `json:"broken,omitempty"`
+	Record string `json:"record,omitempty"`
 }
 
 // A TimeRange is the first and the last time in milliseconds. engine.Start and engine.End mean no bound.
@@ -33,19 +37,39 @@ type Drops []Drop
 const (
 	maxDrops       = 5
 	maxDropColumns = 3
+	maxDropRecord  = 170 // bytes; a drop with such a text counts as two
 )
 
-// covers reports whether d makes other redundant.
+// brokenMark takes the place of the number of ranges in the saved form of a broken drop.
+const brokenMark = -1
+
+// BrokenDrop returns the drop of a broken record at a wall time.
+func BrokenDrop(at int64, description string) Drop {
+	return Drop{At: at, Broken: true, Record: human.Clip(description, maxDropRecord)}
+}
+
+func (d Drop) isLate() bool { return !d.Broken }
+
+// HasLate reports whether a drop stands for late rows.
+func (all Drops) HasLate() bool { return slices.ContainsFunc(all, Drop.isLate) }
+
+// HasBroken reports whether a drop stands for broken records.
+func (all Drops) HasBroken() bool {
+	return slices.ContainsFunc(all, func(d Drop) bool { return d.Broken })
+}
+
+// covers reports whether d makes other redundant. The two causes stay apart, so that a user who accepts the loss has
+// been told of both.
 func (d Drop) covers(other Drop) bool {
 	for name, r := range d.Ranges {
 		if inner, found := other.Ranges[name]; !found || inner[0] < r[0] || inner[1] > r[1] {
 			return false
 		}
 	}
-	return d.At >= other.At
+	return d.At >= other.At && d.Broken == other.Broken
 }
 
-// merged returns a drop that covers both.
+// merged returns a drop that covers two drops of late rows.
 func (d Drop) merged(other Drop) Drop {
 	both := Drop{At: max(d.At, other.At), Ranges: map[string]TimeRange{}}
 	for name, r := range d.Ranges {
@@ -57,17 +81,23 @@ func (d Drop) merged(other Drop) Drop {
 }
 
 // With returns a list that also covers more drops. If the list gets too long, its oldest entries are merged, because
-// these are the most likely to have been accepted.
+// these are the most likely to have been accepted. It has at most one broken drop, which covers all earlier ones.
 func (all Drops) With(more ...Drop) Drops {
 	for _, d := range more {
+		if d.Broken { // a report is JSON, and could have ranges here
+			d.Ranges = nil
+		}
 		if slices.ContainsFunc(all, func(known Drop) bool { return known.covers(d) }) {
 			continue
 		}
 		all = append(slices.DeleteFunc(slices.Clone(all), d.covers), d)
 		slices.SortStableFunc(all, func(a, b Drop) int { return cmp.Compare(a.At, b.At) })
-		if len(all) > maxDrops {
-			all[1] = all[0].merged(all[1])
-			all = all[1:]
+		for len(all) > maxDrops || len(all) == maxDrops && all.HasBroken() {
+			first := slices.IndexFunc(all, Drop.isLate)
+			oldest := all[first]
+			all = slices.Delete(all, first, first+1)
+			next := slices.IndexFunc(all, Drop.isLate)
+			all[next] = oldest.merged(all[next])
 		}
 	}
 	return all
@@ -89,7 +119,13 @@ func (all Drops) Last() int64 {
 // encode returns the saved form, which names each of the result's columns by its index.
 func (all Drops) encode(columns []TableColumn) (data []byte) {
 	for _, d := range all {
-		data = binary.AppendVarint(binary.AppendVarint(data, d.At), int64(len(d.Ranges)))
+		data = binary.AppendVarint(data, d.At)
+		if d.Broken {
+			data = binary.AppendVarint(data, brokenMark)
+			data = append(binary.AppendVarint(data, int64(len(d.Record))), d.Record...)
+			continue
+		}
+		data = binary.AppendVarint(data, int64(len(d.Ranges)))
 		for _, name := range slices.Sorted(maps.Keys(d.Ranges)) {
 			index := slices.IndexFunc(columns, func(c TableColumn) bool { return c.Name == name })
 			for _, n := range []int64{int64(index), d.Ranges[name][0], d.Ranges[name][1]} {
@@ -104,7 +140,11 @@ func (all Drops) encode(columns []TableColumn) (data []byte) {
 func decodeDrops(data varints, columns []TableColumn) (all Drops) {
 	for len(data) > 0 {
 		d := Drop{At: data.next(), Ranges: map[string]TimeRange{}}
-		for range min(data.next(), maxDropColumns) {
+		ranges := data.next()
+		if d.Broken = ranges == brokenMark; d.Broken {
+			d.Record = data.nextText()
+		}
+		for range min(ranges, maxDropColumns) {
 			index := data.next()
 			r := TimeRange{data.next(), data.next()}
 			if index >= 0 && index < int64(len(columns)) {

@@ -254,6 +254,14 @@ func TestDropsStayBounded(t *testing.T) {
 	if again := drops.With(drops...); len(again.After(drops.Last()-1)) != 1 || len(again) != len(drops) {
 		t.Errorf("got %v from %v", again, drops)
 	}
+
+	long := strings.Repeat("x", 1000)
+	for _, at := range []int64{wallClock.UnixMilli(), drops.Last() + 1} {
+		both := drops.With(sql.BrokenDrop(at-1, long), sql.BrokenDrop(at, long))
+		if size := sql.MaxSavedWith(both, columns); size > topology.MaxSaved || !both.HasBroken() || !both.HasLate() {
+			t.Errorf("got %d bytes for %v", size, both)
+		}
+	}
 }
 
 func TestTopicsAndStateOfCorrectedJoins(t *testing.T) {

@@ -40,6 +40,7 @@ func correctedFaults() []correctedFault {
 			"it reads NULL where the change events of a table lack a value",
 		},
 		{(*Plan).missesLateMatches, "it has a join by time that late rows do not correct"},
+		{(*Plan).hidesKeylessRecords, "it skips a table's broken record without an error if the key cannot be read"},
 		{
 			func(p *Plan) bool { return !isChecked(p.root) && dependsOnChecks(p.root) },
 			"in fields without a type, it can skip values, truncate divisions and misread times",
@@ -60,7 +61,15 @@ func (p *Plan) CorrectedFaults() (effects []string) {
 // hidesErrors reports whether an error gives NULL although the statement does not ask for that. The plan does not show
 // whether a session's setting has asked for it, so such a plan counts too.
 func (p *Plan) hidesErrors() bool {
-	return !p.raises && !strings.Contains(strings.ToLower(p.source), nullOnErrorOption) && p.hasExpr((*expr).mayRaise)
+	return !p.raises && !p.namesNullOnError() && p.hasExpr((*expr).mayRaise)
+}
+
+func (p *Plan) hidesKeylessRecords() bool {
+	return !p.needsKeys && (p.raises || !p.namesNullOnError()) && p.hasScan((*scan).readsKeyedTable)
+}
+
+func (p *Plan) namesNullOnError() bool {
+	return strings.Contains(strings.ToLower(p.source), nullOnErrorOption)
 }
 
 func (p *Plan) hasScan(f func(*scan) bool) bool {

@@ -4,6 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/engine/driver"
 	"ottla.dev/ottla/internal/sql"
 )
 
@@ -33,4 +36,34 @@ func correctedFaults(t *testing.T, stored string) string {
 	plan, err := sql.DecodePlanWith([]byte(stored), functionIndex)
 	must(t, err)
 	return strings.Join(plan.CorrectedFaults(), "; ")
+}
+
+func TestOnlyANewPlanNotesABrokenRecordWithoutAKey(t *testing.T) {
+	data := topics{"t": keyedTopic(`1|{"id":1,"n":1}`)}
+	table, _, err := createTable(t, data, "CREATE TABLE t (id int PRIMARY KEY, n int)")
+	must(t, err)
+	v, err := planView(t, data, []sql.Table{table}, "CREATE MATERIALIZED VIEW v AS SELECT sum(n) AS n FROM t")
+	must(t, err)
+	// A runner of release 1.1.0 ignores the field only outside the steps.
+	const field = `"needs_keys":true,`
+	if !strings.HasSuffix(string(v.Plan), field+`"raises":true}`) {
+		t.Errorf("the plan is %s", v.Plan)
+	}
+
+	released := strings.Replace(string(v.Plan), field, "", 1)
+	for stored, isNew := range map[string]bool{string(v.Plan): true, released: false} {
+		plan, err := sql.DecodePlanWith([]byte(stored), functionIndex)
+		must(t, err)
+		var drops sql.Drops
+		options := sql.TaskOptions{Warn: func(string) {}, Dropped: func(all sql.Drops) { drops = all }}
+		d, err := driver.New(plan.Topology(options), driver.Config{DefaultPartitions: 1})
+		must(t, err)
+		t.Cleanup(d.Close)
+		write(t, d, "t", &kgo.Record{Value: []byte(`{"id":1,"n`), Timestamp: wallClock})
+		must(t, d.Commit())
+		faults := correctedFaults(t, stored)
+		if drops.HasBroken() != isNew || strings.Contains(faults, "key cannot be read") == isNew {
+			t.Errorf("got the drops %v and the faults %q for %s", drops, faults, stored)
+		}
+	}
 }

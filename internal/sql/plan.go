@@ -93,6 +93,9 @@ type storedPlan struct {
 	Steps   []map[string]json.RawMessage `json:"steps"`
 	Output  Table                        `json:"output"`
 	Key     []string                     `json:"key,omitempty"`
+	// NeedsKeys means that, with Raises, a table's broken record without a readable key is an error. It is no field of
+	// the scan, so that a runner of release 1.1.0 ignores it, and can run the plan.
+	NeedsKeys bool `json:"needs_keys,omitempty"`
 	// Raises means that a view has failed while a row raises an error, and that an INSERT stops at such a row.
 	Raises bool `json:"raises,omitempty"`
 }
@@ -139,6 +142,7 @@ func (q *Query) Encode() (json.RawMessage, error) {
 		Key:     q.keyNames,
 		Raises:  q.raises,
 	}
+	e.plan.NeedsKeys = slices.ContainsFunc(nodesOf[*scan](q.root), (*scan).readsKeyedTable)
 	if timed(q.root) { // only late rows show the labels
 		q.labelColumns()
 	}
@@ -263,6 +267,7 @@ type Plan struct {
 	keyNames  []string
 	version   int
 	raises    bool
+	needsKeys bool
 	functions function.Index
 }
 
@@ -295,7 +300,8 @@ func DecodePlanWith(data []byte, functions function.Index) (*Plan, error) {
 	if d.err != nil {
 		return nil, fmt.Errorf("invalid plan: %w; if a newer release wrote it, upgrade this runner", d.err)
 	}
-	return &Plan{d.plan.Text, root, d.plan.Output, d.plan.Key, d.plan.Version, d.plan.Raises, d.functions}, nil
+	p := &d.plan
+	return &Plan{p.Text, root, p.Output, p.Key, p.Version, p.Raises, p.NeedsKeys, d.functions}, nil
 }
 
 type planDecoder struct {

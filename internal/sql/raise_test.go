@@ -89,7 +89,8 @@ func TestValuesThatPostgreSQLCannotHaveAreErrorsToo(t *testing.T) {
 	}
 }
 
-// failureOfView feeds a view in steps, with a restart after each, and returns its failure after each.
+// failureOfView feeds a view in steps, with a restart after each, and returns its failure after each. A
+// skipped broken record counts as one, since it fails the readers too.
 func failureOfView(t *testing.T, s setup, text string, steps ...topics) (failures []string) {
 	t.Helper()
 	v, err := s.planView(t, steps[0], "CREATE MATERIALIZED VIEW v WITH (partitions = 2) AS "+text)
@@ -98,6 +99,12 @@ func failureOfView(t *testing.T, s setup, text string, steps ...topics) (failure
 	must(t, err)
 	causes := map[any]string{}
 	options := sql.TaskOptions{Warn: func(string) {}, Gap: func(task any, err error) { causes[task] = textOfGap(err) }}
+	const broken = "a key that is no task"
+	options.Dropped = func(drops sql.Drops) {
+		for _, d := range drops {
+			causes[broken] += d.Record
+		}
+	}
 	d, err := driver.New(plan.Topology(options), driver.Config{DefaultPartitions: 1, Now: wallClock.UnixMilli()})
 	must(t, err)
 	defer d.Close()
@@ -108,6 +115,7 @@ func failureOfView(t *testing.T, s setup, text string, steps ...topics) (failure
 				must(t, d.Commit())
 			}
 		}
+		delete(causes, broken) // the tasks must report their drops again
 		must(t, d.Restart())
 		must(t, d.Commit())
 		failures = append(failures, strings.Join(slices.Collect(maps.Values(causes)), ""))

@@ -28,7 +28,7 @@ const (
 	// stray is a record with neither a readable key nor fields. It can belong to no row, and is skipped.
 	stray
 	// malformed is a record that is no row. It is a gap if its key can be read; see loseRow. Otherwise any row may be
-	// outdated, so it fails a query. A view skips it, because no later record could end that error.
+	// outdated, so it fails a query. No later record can end that error, so a view notes it as a Drop.
 	malformed
 	// lostValue is a valid change with a value that its column cannot have. Skipping it would keep an outdated
 	// row, so the value is a gap. Without rowFormat.Exact it is NULL, and fails a strict query.
@@ -90,8 +90,16 @@ func (s *scan) reportFaults(r *run, out sink) sink {
 	if r.problems.raises { // broken records are gaps
 		f.deleted = slices.IndexFunc(s.layout, func(c *column) bool { return c.pseudo == deletedColumn })
 	}
-	f.needsKeys = f.deleted >= 0 && r.task == nil
+	f.needsKeys = f.deleted >= 0 && (r.task == nil || r.task.plan.needsKeys)
+	if r.skipsBroken() {
+		f.view = r.task
+	}
 	return f
+}
+
+// readsKeyedTable reports whether the scan decodes the records of a declared table with a key.
+func (s *scan) readsKeyedTable() bool {
+	return s.table != nil && slices.ContainsFunc(s.layout, func(c *column) bool { return c.pseudo == deletedColumn })
 }
 
 // mayHaveFields reports whether a broken record may have been meant as a row or as its deletion.
@@ -109,6 +117,20 @@ type faultFilter struct {
 	exact    bool // a lostValue is a gap, and not NULL with a warning
 	// needsKeys means that a broken record without a readable key is an error, unless it is stray.
 	needsKeys bool
+	view      *task // notes that error, and goes on; nil if the error ends the query
+}
+
+// raiseKeyless handles a broken record without a readable key, and returns the error if it ends the query.
+func (f *faultFilter) raiseKeyless(message string) error {
+	if f.view != nil {
+		f.view.skipBroken("a record without a readable key in " + message)
+		return nil
+	}
+	message += "; its key cannot be read, so any row may be outdated"
+	if !f.problems.persistent { // stoppedBy has the advice for an INSERT
+		message += "; skip such records with --null-on-error, or SET ottla.null_on_error = on"
+	}
+	return f.problems.stoppedBy(gapError(message))
 }
 
 func (f *faultFilter) Push(batch []Change) error {
@@ -126,8 +148,9 @@ func (f *faultFilter) Push(batch []Change) error {
 			return errors.New(message)
 		}
 		if f.needsKeys && (level == malformed || level == invalidValue) && !isLost(c.Value[f.deleted]) {
-			return gapError(message + "; its key cannot be read, so any row may be outdated; " +
-				"skip such records with --null-on-error, or SET ottla.null_on_error = on")
+			if err := f.raiseKeyless(message); err != nil {
+				return err
+			}
 		}
 		if level == lostValue {
 			f.problems.noteOfTable(f.span, becomesNull, message)

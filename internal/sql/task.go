@@ -41,6 +41,7 @@ type task struct {
 	onLoss        func(cause string)        // is told when a topic has lost records that the task has read
 	onDrops       func(Drops)               // gets the task's drops; may be nil
 	late          bool                      // a row has been late since the task was opened
+	hasSkipped    bool                      // skipBroken was called since the last commit
 
 	// duplicateKeyError describes a key of the view that several rows have. It may be nil.
 	duplicateKeyError func() error
@@ -286,10 +287,13 @@ func (t *task) Flush() (err error) {
 	t.reportGap(t.firstGap())
 	t.ctx.Corrected(env.Corrected)
 	env.Corrected = 0
+	if env.Late > 0 || t.hasSkipped {
+		t.hasSkipped = false
+		t.reportDrops()
+	}
 	if env.Late > 0 {
 		t.ctx.Late(env.Late)
 		env.Late = 0
-		t.reportDrops()
 		if !t.late {
 			t.late = true
 			t.run.Warn("rows were late, and may be missing from the result; " +

@@ -21,7 +21,7 @@ type taskGaps struct {
 	// loss describes records that the task has read, and that their topic has lost since. Unlike the counts above, it
 	// is never cleared.
 	loss string
-	// drops describes the rows that were too late. It is never cleared either; readers know what has been accepted.
+	// drops describes the late rows and broken records. It is never cleared either; readers know what has been accepted.
 	drops Drops
 }
 
@@ -81,12 +81,10 @@ func (g *taskGaps) encode(columns []TableColumn) []byte {
 func decodeTaskGaps(data varints, columns []TableColumn) (g taskGaps) {
 	g.omitted = data.next()
 	g.failing.errors = data.next()
-	length := data.next()
-	length = min(max(length, 0), int64(len(data)))
-	last, drops, _ := strings.Cut(string(data[:length]), dropsMark)
+	last, drops, _ := strings.Cut(data.nextText(), dropsMark)
 	g.failing.last = last
 	g.drops = decodeDrops(varints(drops), columns)
-	g.loss = string(data[length:])
+	g.loss = string(data)
 	return g
 }
 
@@ -101,6 +99,22 @@ func (data *varints) next() int64 {
 	}
 	*data = (*data)[n:]
 	return v
+}
+
+// nextText removes a length, and as many bytes.
+func (data *varints) nextText() string {
+	length := data.next()
+	length = min(max(length, 0), int64(len(*data)))
+	text := string((*data)[:length])
+	*data = (*data)[length:]
+	return text
+}
+
+// skipBroken notes a broken record that no later record can replace. The view goes on without it, and its readers fail
+// until a user accepts the loss.
+func (t *task) skipBroken(description string) {
+	t.drops = t.drops.With(BrokenDrop(t.ctx.Now(), description))
+	t.hasSkipped = true
 }
 
 // omit counts a row that is too large to be written. The row's retraction is just as large, and undoes the count.

@@ -256,7 +256,7 @@ func TestViewRecords(t *testing.T) {
 		},
 		{
 			query: `SELECT k AS _key, 1 / k AS a, * FROM t`,
-			steps: []string{`{"k":0,"a":5} text`, `0={"a":null,"k":0} ={"a":null}`},
+			steps: []string{`{"k":0,"a":5} text`, `0={"a":null,"k":0}`}, // the view skips the broken record
 			bad:   2,
 		},
 		{query: `SELECT s FROM t`, steps: []string{`{"s":"` + big + `"} {"s":1}`, `={"s":1}`}, bad: 1},

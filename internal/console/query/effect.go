@@ -53,7 +53,7 @@ func effectOf(s syntax.Statement, live bool) effect {
 		},
 		syntax.AcceptLoss: {
 			title: "Accept the loss of",
-			text:  "Queries then read the result without the late rows that it has dropped so far.",
+			text:  "Queries then read the result without the late rows and broken records that it has dropped so far.",
 		},
 		syntax.Refresh: {
 			title: "Refresh the view",

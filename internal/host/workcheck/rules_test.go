@@ -299,6 +299,10 @@ func TestQueriesAreJudged(t *testing.T) {
 			catalog.Progress{State: catalog.Running, Late: 1, Drops: sql.Drops{{At: 1}}},
 			`degraded 1 row came too late.*ALTER MATERIALIZED VIEW hourly ACCEPT LOSS.*`,
 		},
+		{
+			catalog.Progress{State: catalog.Running, Drops: sql.Drops{sql.BrokenDrop(1, "the value 7")}},
+			`degraded [^7]*skipped broken records[^7]*ALTER MATERIALIZED VIEW hourly ACCEPT LOSS[^7]*`,
+		},
 		{catalog.Progress{State: catalog.Running, DataLoss: "orders-0 was truncated"}, "degraded .*orders-0 was.*"},
 	} {
 		got := describe([]condition.Part{judgeQuery(hourly(c.progress)).Part})

@@ -70,6 +70,9 @@ func judgeResult(f assessment, q session.Query) assessment {
 	case q.LapsedTopic != "":
 		cause := "its input, the topic " + q.LapsedTopic + ", is not updated, because " + q.Lapse.Cause
 		return f.degradedAfter(crashGrace, cause, q.Lapse.Remedy)
+	case q.Drops.HasBroken():
+		return f.with(condition.Degraded, "its result may be wrong, because "+q.LateLoss().Cause(),
+			"SHOW QUERIES describes one; to go on without them, run "+q.LateLoss().AcceptStatement())
 	case q.LacksLateRows():
 		cause := human.Count(q.Late, "row came", "rows came") + " too late, and may be missing from its result"
 		fix := fmt.Sprintf(`see those of the last week with: ottla sql 'SELECT * FROM "%s"'; `+

@@ -10,8 +10,8 @@ import (
 	"ottla.dev/ottla/internal/client/statetopic"
 )
 
-// ALTER MATERIALIZED VIEW v ACCEPT LOSS makes a view readable again after it has dropped late rows. The acceptance is a
-// record of its own, because a change of the entry would invalidate the signature of the view's owner.
+// ALTER MATERIALIZED VIEW v ACCEPT LOSS makes a view readable again after it has dropped late rows or broken records.
+// The acceptance is a record of its own, because a change of the entry would invalidate its owner's signature.
 
 // acceptedPrefix starts the key of such a record, and the key of the entry follows. No entry has such a key.
 const acceptedPrefix = "/accepted/"

@@ -56,7 +56,7 @@ type Progress struct {
 	Filled *bool `json:"filled,omitempty"`
 	// DataLoss describes the last truncation that has removed records which the query had read.
 	DataLoss string `json:"data_loss,omitempty"`
-	// Drops describes the rows that came too late, in all tasks that the runner has had or has found in earlier reports.
+	// Drops describes late rows and broken records, in all tasks that the runner has had or found in earlier reports.
 	Drops sql.Drops `json:"drops,omitempty"`
 	// RunsAs is the verified owner and its address, if the query has their rights instead of the runner's.
 	RunsAs string `json:"runs_as,omitempty"`

@@ -19,8 +19,8 @@ import (
 )
 
 // A view that has dropped a row as too late keeps running, but differs from its query for good. So does the topic of an
-// INSERT with --follow. This file rejects the queries that may read the affected rows, also through other views, until a
-// user accepts the loss.
+// INSERT with --follow, and a view that has skipped a broken record. This file rejects the queries that may read the
+// affected rows, also through other views, until a user accepts the loss.
 
 // A LateLoss is a persistent query with the drops whose loss has not been accepted.
 type LateLoss struct {
@@ -28,20 +28,37 @@ type LateLoss struct {
 	Name  string       `json:"name"`
 	ID    string       `json:"id"`
 	Drops sql.Drops    `json:"drops"`
+
+	// record is the sql.Drop.Record that Drops lacks. It can quote the query's input, so a broker must not send it to a
+	// user who may only read the result.
+	record string
 }
 
 // LateLoss returns the query's own drops.
 func (q Query) LateLoss() LateLoss {
-	return LateLoss{Kind: q.Kind, Name: q.Name, ID: q.ID, Drops: q.Drops}
+	l := LateLoss{Kind: q.Kind, Name: q.Name, ID: q.ID}
+	for _, d := range q.Drops {
+		l.record = cmp.Or(d.Record, l.record)
+		d.Record = ""
+		l.Drops = append(l.Drops, d)
+	}
+	return l
 }
 
 // LacksLateRows reports whether the query has dropped late rows whose loss nobody has accepted. Runners of release 1.1.0
 // only counted such rows, so these have no Drops, and fail no reader.
-func (q Query) LacksLateRows() bool { return len(q.Drops) > 0 || q.Late > 0 && q.AcceptedLoss == 0 }
+func (q Query) LacksLateRows() bool { return q.Drops.HasLate() || q.Late > 0 && q.AcceptedLoss == 0 }
 
 // Cause returns a clause that names the query.
 func (l LateLoss) Cause() string {
-	return noun(l.Kind) + " " + l.Name + " has dropped rows that came too late"
+	var causes []string
+	if l.Drops.HasLate() {
+		causes = append(causes, "dropped rows that came too late")
+	}
+	if l.Drops.HasBroken() {
+		causes = append(causes, "skipped broken records")
+	}
+	return noun(l.Kind) + " " + l.Name + " has " + strings.Join(causes, " and ")
 }
 
 // AcceptStatement returns the statement that accepts the loss.
@@ -90,7 +107,7 @@ func (c *call) lateFault(ctx context.Context, q *sql.Query, topic string, state 
 	for _, loss := range state.Losses {
 		for _, d := range loss.Drops {
 			if q == nil || q.MayRead(topic, d) {
-				return loss.fault(describeRows(topic, d))
+				return c.withOwnRights(ctx, topic, loss).fault(describeRows(topic, d))
 			}
 		}
 	}
@@ -102,18 +119,44 @@ func (c *call) lateFault(ctx context.Context, q *sql.Query, topic string, state 
 		return loss.fault(describeRows(topic, sql.Drop{}))
 	}
 	return outdated(describeRows(topic, sql.Drop{}) + " may be wrong or missing, because a query on which it depends " +
-		"has dropped rows that came too late; SHOW QUERIES shows an administrator which")
+		"has dropped late rows or broken records; SHOW QUERIES shows an administrator which")
+}
+
+// withOwnRights returns a loss that describes its broken record only if the user could read the runners' reports. The
+// observer may have more rights than the user.
+func (c *call) withOwnRights(ctx context.Context, topic string, loss LateLoss) LateLoss {
+	if c.Observer == nil || loss.record == "" {
+		return loss
+	}
+	loss.record = ""
+	for _, own := range c.inputStates(ctx, time.Now()).byName[topic].Losses {
+		if own.ID == loss.ID {
+			loss.record = own.record
+		}
+	}
+	return loss
 }
 
 // fault returns the error for a reader of the affected rows, with the remedies.
 func (l LateLoss) fault(rows string) error {
 	e := catalog.Entry{Name: l.Name, ID: l.ID}
-	text := fmt.Sprintf("%s, so %s may be wrong or missing. The topic %s has the late rows. "+
-		"To go on without them, run %s", l.Cause(), rows, sql.LateTopic(e.Application()), l.AcceptStatement())
-	if l.Kind == catalog.View {
-		text += "; to include them, create that view again"
+	text := fmt.Sprintf("%s%s, so %s may be wrong or missing. ", l.Cause(), l.example(), rows)
+	if l.Drops.HasLate() {
+		text += "The topic " + sql.LateTopic(e.Application()) + " has the late rows. "
+	}
+	text += "To go on without them, run " + l.AcceptStatement()
+	if l.Kind == catalog.View && l.Drops.HasLate() {
+		text += "; to include late rows, create that view again"
 	}
 	return outdated(text)
+}
+
+// example returns what follows Cause to describe a broken record, or "".
+func (l LateLoss) example() string {
+	if l.record == "" {
+		return ""
+	}
+	return " (" + l.record + ")"
 }
 
 // describeRows returns a phrase for the rows of a topic that a drop has affected.
@@ -148,7 +191,7 @@ func (q Query) lateError() error {
 	if loss == nil {
 		return nil
 	}
-	return fmt.Errorf("%s; to go on without them, run %s", loss.Cause(), loss.AcceptStatement())
+	return fmt.Errorf("%s%s; to go on without them, run %s", loss.Cause(), loss.example(), loss.AcceptStatement())
 }
 
 // acceptLoss accepts the drops that the runners have reported so far.
@@ -163,7 +206,7 @@ func (c *call) acceptLoss(ctx context.Context, s syntax.Statement) (string, erro
 		return missing(s, catalog.View)
 	case !e.IsQuery():
 		return "", syntax.CodedErrorf(sqlstate.WrongObjectType, s.Source, s.Name.Span,
-			"%q is a %s, which drops no late rows", e.Name, noun(e.Kind))
+			"%q is a %s, which drops no rows", e.Name, noun(e.Kind))
 	case e.Dropping:
 		return exists(s, e)
 	}
@@ -172,11 +215,12 @@ func (c *call) acceptLoss(ctx context.Context, s syntax.Statement) (string, erro
 		return "", err
 	}
 	q := all[slices.IndexFunc(all, func(q Query) bool { return q.ID == e.ID })]
+	hasLoss := len(q.Drops) > 0 || q.LacksLateRows()
 	switch {
-	case !q.LacksLateRows() && q.InputLoss != nil:
+	case !hasLoss && q.InputLoss != nil:
 		return "", syntax.CodedErrorf(sqlstate.ObjectNotInPrerequisiteState, s.Source, s.Name.Span,
 			"the loss is in an input of %s: %v", e.Name, q.lateError())
-	case !q.LacksLateRows():
+	case !hasLoss:
 		return fmt.Sprintf("The %s %s has no dropped rows to accept.", noun(e.Kind), e.Name), nil
 	}
 	// The time comes from the runners' clocks, so the client's clock does not matter. 0 would remove the record.
@@ -184,7 +228,7 @@ func (c *call) acceptLoss(ctx context.Context, s syntax.Statement) (string, erro
 	if err := c.writeAcceptedLoss(ctx, e); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Accepted the loss of the late rows that %s has dropped so far.", e.Name), nil
+	return fmt.Sprintf("Accepted the loss of the rows that %s has dropped so far.", e.Name), nil
 }
 
 // forgetAcceptedLoss removes the acceptance of an entry that is being dropped.

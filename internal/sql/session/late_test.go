@@ -57,6 +57,41 @@ func TestReadsFailAfterADroppedRowUntilTheLossIsAccepted(t *testing.T) {
 	}
 }
 
+func TestReadsFailAfterABrokenRecordUntilTheLossIsAccepted(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	for name, declaration := range map[string]string{
+		"table": "CREATE TABLE t (id int PRIMARY KEY, n int) WITH (topic = 't')",
+		"topic": "",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cluster := ottlatest.NewCluster(t)
+			u := newUser(t, cluster.Bootstrap())
+			startRunner(t, cluster)
+			u.createTopic("t", 1)
+			u.write("t", "1", `{"id":1,"n":1}`)
+			if declaration != "" {
+				u.create(declaration)
+			}
+			const query = " AS SELECT sum(n) AS n, count(*) AS c FROM t"
+			u.create("CREATE MATERIALIZED VIEW v"+query,
+				"CREATE MATERIALIZED VIEW lenient WITH (null_on_error = true)"+query)
+			u.await("1", "SELECT n FROM v")
+
+			u.write("t", "no number", `{"id":1,"n`, "2", `{"id":2,"n":2}`)
+			u.await("3", "SELECT n FROM lenient")
+			u.await("error: materialized view v has skipped broken records", "SELECT n FROM v")
+			u.await("error: offset 1", "SELECT n FROM v")
+			u.create("ALTER MATERIALIZED VIEW v ACCEPT LOSS")
+			u.await("3|2", "SELECT n, c FROM v")
+
+			u.write("t", "no number", `{"id":2,"n`)
+			u.await("error: offset 3", "SELECT n FROM v")
+		})
+	}
+}
+
 func TestReadsOfTheTargetOfAnInsertFailAfterADroppedRow(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
