@@ -319,9 +319,8 @@ func TestOldRecordsFindTheRowsThatWereLoadedBeforeThem(t *testing.T) {
 
 func TestTimersKeepTheirPlaceInABacklog(t *testing.T) {
 	for o, want := range map[graph.Options]string{
-		{}:                             "0 20 due 40 due",
-		{Watermarks: true}:             "0 20 due 40 due",
-		{Watermarks: true, Idle: true}: "0 due 20 due 40",
+		{}:                                 "0 20 due 40 due",
+		{Watermarks: true, IdleOnly: true}: "0 due 20 due 40",
 	} {
 		for _, mode := range []string{"live", "backlog", "repartitioned live", "repartitioned backlog"} {
 			var calls []string

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/kafka/keyhash"
@@ -208,4 +209,124 @@ func TestAnApplicationKeepsRunningWithItsOwnPartitioner(t *testing.T) {
 		c.place("l", byLastByte, chars("abcdefghijklmnop")...)
 		must(t, c.try(count, cfg, 16))
 	}
+}
+
+// In an import that is sorted by customer, the late order of one customer precedes the timely payment of another.
+func TestTimersWaitForStatedWatermarks(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.create("l", 1, nil)
+	start := time.Now().Add(-time.Hour)
+	c.produce("l", start, "a=order")
+	c.produce("l", start.Add(10*time.Minute), "b=other")
+	c.produce("l", start.Add(time.Second), "a=payment")
+	for i, test := range []struct {
+		watermarks bool
+		idle       time.Duration
+		want       string
+	}{
+		{true, 0, "order other payment"},
+		{true, time.Hour, "order other payment"},
+		{false, time.Hour, "order timeout other payment"},
+	} {
+		var calls []string
+		program := func(b builder) {
+			timers := streams.NewTimers("due", streams.String)
+			streams.Process(left(b), "unpaid", func(c *streams.Context[string, string]) func(record) error {
+				due := timers.Open(c, func(string, time.Time) error {
+					calls = append(calls, "timeout")
+					return nil
+				})
+				return func(r record) error {
+					calls = append(calls, r.Value)
+					if r.Value == "order" {
+						return due.Set(r.Key, start.Add(time.Minute))
+					}
+					return due.Cancel(r.Key, start.Add(time.Minute))
+				}
+			}, timers)
+		}
+		cfg := c.config()
+		cfg.ID = fmt.Sprint("app", i)
+		cfg.Watermarks = test.watermarks
+		cfg.Idle = test.idle
+		must(t, c.try(program, cfg, 3))
+		equal(t, fmt.Sprintf("the calls of %+v", test), strings.Join(calls, " "), test.want)
+	}
+}
+
+// setOffsets commits an offset for both partitions of a topic, as a tool does.
+func (c cluster) setOffsets(topic string, offset int64) {
+	var offsets kadm.Offsets
+	offsets.AddOffset(topic, 0, offset, -1)
+	offsets.AddOffset(topic, 1, offset, -1)
+	must(c, kadm.NewClient(c.client).CommitAllOffsets(c.Context(), "app", offsets))
+}
+
+func TestAFirstStartAtOffsetsThatAToolHasSet(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "l")
+	cfg := c.config()
+	keys := chars("abcdefghijklmnop")
+	counts := func(names ...string) func(builder) {
+		return func(b builder) {
+			for _, name := range names {
+				left(b).GroupByKey().Count(name)
+			}
+		}
+	}
+	c.place("l", keyhash.Murmur2, keys...)
+	c.setOffsets("l", 1)
+	must(t, c.try(counts("s"), cfg, 14))
+
+	err := c.try(counts("s", "t", "u"), cfg, 0)
+	mentions(t, err, `"t:empty"`, `"u:empty"`)
+	cfg = accepting(cfg, err)
+	must(t, c.try(counts("s", "t", "u"), cfg, 0))
+
+	// The application is new, so its keys are tested.
+	c.place("l", keyhash.CRC32, keys...)
+	mentions(t, c.try(counts("s", "t", "u"), cfg, 16), "not partitioned by key")
+}
+
+func TestAnUntestedApplicationKeepsRunningAtNewKeys(t *testing.T) {
+	t.Parallel()
+	for _, moved := range []bool{false, true} {
+		c := newCluster(t, "l")
+		cfg := c.config()
+		count := func(b builder) { left(b).GroupByKey().Count("s") }
+		c.place("l", keyhash.Murmur2, chars("abcdefghijklmnop")...)
+		cfg.AcceptChanges = []string{"l:partitions"}
+		must(t, c.try(count, cfg, 16))
+		if moved {
+			c.setOffsets("l", 1)
+		}
+		cfg.AcceptChanges = nil
+		c.place("l", keyhash.Murmur2, "q")
+		must(t, c.try(count, cfg, 1))
+		c.place("l", keyhash.CRC32, chars("ABCDEFGHIJKLMNOP")...) // another producer, with keys of its own
+		must(t, c.try(count, cfg, 16))
+	}
+}
+
+func TestTheNewestKeysStopAnUntestedJoin(t *testing.T) {
+	t.Parallel()
+	const sampled = 10_000 // the oldest records of each partition
+	c := newCluster(t, "l", "r")
+	cfg := c.config()
+	keys := chars("abcdefghijklmnop")
+	agreed := map[int32]string{} // for each partition, a key that both partitioners put there
+	for _, key := range keys {
+		if partition := keyhash.CRC32([]byte(key), 2); partition == keyhash.Murmur2([]byte(key), 2) {
+			agreed[partition] = key
+		}
+	}
+	c.produce("r", time.Time{}, strings.Repeat(agreed[0]+"=v "+agreed[1]+"=v ", sampled))
+	c.place("r", keyhash.CRC32, keys...)
+	c.place("l", keyhash.Murmur2, keys...)
+	join := func(b builder) { streams.JoinTable(left(b), tableOf(b, "r"), pair) }
+	cfg.AcceptChanges = []string{"l:partitions", "r:partitions"}
+	must(t, c.try(join, cfg, 2*sampled+32))
+	cfg.AcceptChanges = nil
+	mentions(t, c.try(join, cfg, 0), "not partitioned by key")
 }

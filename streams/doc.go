@@ -42,8 +42,7 @@
 // The time of a record is its timestamp, or the result of [Topic.Time], in milliseconds. Each window and
 // join has a stream time: the highest time that has reached it in its partition. A window closes when
 // the stream time has passed its end and the grace period, and later records for it are dropped and
-// counted. With [Config.Watermarks], the stream time is that of the slowest input partition, except in
-// [Process].
+// counted. With [Config.Watermarks], the stream time is that of the slowest input partition.
 //
 // A backlog gives the same results as live input. A task takes the records of its inputs in the order of their times,
 // and waits while an earlier sub-topology still has older records to send through a repartition topic. An empty

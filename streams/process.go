@@ -160,13 +160,15 @@ func (p *processor) start() {
 	}
 }
 
-// reach moves the stream time to that of the next record. Watermarks lag behind in a backlog, so timers that waited for
-// them would come after later records than with live input.
+// reach notes the time of the next record. With Config.Watermarks, the input may be out of order, so only a watermark
+// moves the stream time. With Config.Idle alone, the record moves it: watermarks lag behind in a backlog, so timers
+// that waited for them would come after later records than with live input.
 func (p *processor) reach(at int64) (err error) {
-	// With watermarks, a record from a producer with a wrong clock must not fire all timers.
-	if !p.task.Watermarks || p.task.Context.Plausible(at) {
+	p.clock.Observe(at)
+	// A record from a producer with a wrong clock must not fire all timers.
+	if p.task.IdleOnly() && p.task.Context.Plausible(at) {
 		// With live input, the wall clock would have fired the timers that are due before the record.
-		if now := p.clock.Now(); p.task.FollowsWallClock() && now != engine.Start && now < at-1 {
+		if now := p.clock.Now(); now != engine.Start && now < at-1 {
 			source := p.task.Source
 			p.clock.Advance(at - 1)
 			*p.highest = max(*p.highest, at-1)

@@ -73,11 +73,12 @@ type Config struct {
 	// Watermarks makes the stream time that of the slowest input partition, across repartition topics too, and lets
 	// no window close before the records that exist at the first start have been read. Set it if these records are not
 	// in the order of their times, as after an import. A partition without new records then keeps windows open; see Idle.
-	// The timers of [Process] do not wait for other partitions.
+	// The timers and periodic calls of [Process] wait in the same way.
 	Watermarks bool
 	// Idle is how long a partition that has been read to its end must be silent until it no longer holds
 	// the stream time back. If all are silent, the stream time follows the wall clock, so the last windows
-	// close. Silence counts only while the partition is reachable. A positive Idle implies Watermarks.
+	// close. Silence counts only while the partition is reachable. A positive Idle implies Watermarks,
+	// except that the timers and periodic calls of [Process] wait only if Watermarks is set too.
 	Idle time.Duration
 	// MaxTaskIdle is how long a join or a merge waits for an input that has no records on the broker,
 	// before it goes on with its other inputs. If it is negative, it does not even wait for the records
@@ -111,7 +112,7 @@ func New(b *Builder, cfg Config) (*App, error) {
 	calls := new(sync.WaitGroup)
 	t, err := b.graph().Topology(graph.Options{
 		Watermarks: cfg.Watermarks || cfg.Idle > 0, Bounded: cfg.ToEnd || !cfg.From.IsZero() || !cfg.Until.IsZero(),
-		From: max(cfg.From.UnixMilli(), 0), Calls: calls, Idle: cfg.Idle > 0,
+		From: max(cfg.From.UnixMilli(), 0), Calls: calls, IdleOnly: cfg.Idle > 0 && !cfg.Watermarks,
 	})
 	if err != nil {
 		return nil, err

@@ -159,9 +159,10 @@ func (s *TaskStore[K, V]) scan(from string, f func(K, V) bool) error {
 // Timers declares durable timers for one [Process] step. A timer is a key and a time, and is due when the
 // stream time of the processor reaches that time.
 //
-// The record that moves the stream time comes before the timers that it makes due, except with [Config.Idle]. To notice
-// every silence of a key, or every payment after its deadline, set Idle, or compare the record's time with the timer's
-// before you cancel the timer.
+// A record can have a later time than a timer that has not fired yet: the record that moves the stream time comes
+// first, and with [Config.Watermarks], a whole backlog can. To notice every silence of a key, or every payment after
+// its deadline, compare the record's time with the timer's before you cancel the timer. With [Config.Idle] and without
+// Watermarks, a timer fires before any later record.
 type Timers[K any] struct {
 	d    *declaration
 	keys Serde[K]

@@ -66,6 +66,11 @@ func Watermarks(idle time.Duration) Option {
 	}
 }
 
+// Idle sets [streams.Config.Idle] without [streams.Config.Watermarks].
+func Idle(idle time.Duration) Option {
+	return func(s *settings) { s.driver.Idle = idle.Milliseconds() }
+}
+
 // Range sets [streams.Config.From] and [streams.Config.Until]. A zero time means no bound. The run ends
 // only with [Driver.End].
 func Range(from, until time.Time) Option {
@@ -105,8 +110,8 @@ func New(tb testing.TB, b *streams.Builder, opts ...Option) *Driver {
 		d.check(fmt.Errorf("invalid partition count %d: it must be positive", fewest))
 	}
 	t, err := (*graph.Builder)(b).Topology(graph.Options{
-		Watermarks: s.watermarks, Bounded: s.driver.From > 0 || s.driver.Until > 0, From: s.driver.From,
-		Calls: new(sync.WaitGroup),
+		Watermarks: s.watermarks || s.driver.Idle > 0, IdleOnly: s.driver.Idle > 0 && !s.watermarks,
+		Bounded: s.driver.From > 0 || s.driver.Until > 0, From: s.driver.From, Calls: new(sync.WaitGroup),
 	})
 	d.check(err)
 	d.namesTopics = (*graph.Builder)(b).NamesTopics()

@@ -24,6 +24,8 @@ type changelogEnd struct {
 	fetch.Position
 	// truncation is set while the last record appears to be lost, until the loss is reported or disproved.
 	truncation *fetch.TruncationError
+	// lost is the committed end that truncation refers to.
+	lost fetch.Position
 	// restored means that the restore has found the record after all. The committed leader epoch comes from cached
 	// metadata, and a stale epoch looks like a truncation; see outPartition.end.
 	restored bool
@@ -40,6 +42,7 @@ func (w *worker) locateEnd(
 			}
 		}
 	}
+	end.lost = end.Position
 	switch {
 	case end.Offset <= r.start: // unknown, or the record has expired
 	case end.Offset > r.end:
@@ -70,7 +73,8 @@ func (w *worker) advanceEnds(s *slot) (known []task.ChangelogEnd) {
 			out.written = false
 			if out.first < end.Offset { // the log was truncated while the task was running
 				end.truncation = &fetch.TruncationError{Offset: end.Offset, Divergence: out.first}
-				w.stopsAtLoss(s, partitionID{w.plan.Topics[topic].Name, s.id.Partition}, end.truncation)
+				end.lost = end.Position
+				w.stopsAtLoss(s, partitionID{w.plan.Topics[topic].Name, s.id.Partition}, end.lost, end.truncation)
 			}
 			end.Position = out.end
 		}
@@ -94,7 +98,7 @@ func (w *worker) reportLostUpdates(s *slot) {
 			changelog := w.partitionsOf(store.id, w.plan.Subs[s.sub].Changelogs[i])[0]
 			// A deleted changelog that was created again has lost everything, which the configuration may have accepted.
 			emptied := end.truncation.Divergence == 0 && slices.Contains(w.cfg.AcceptChanges, store.id.name+":empty")
-			if !emptied && w.stopsAtLoss(s, changelog, end.truncation) {
+			if !emptied && w.stopsAtLoss(s, changelog, end.lost, end.truncation) {
 				return
 			}
 			consequence := fmt.Sprintf("store %q is restored without those updates, and they are not repeated; %s",

@@ -101,6 +101,12 @@ func (w *worker) commitPositions(prepared map[*slot][]task.Position, rejected bo
 	if err != nil {
 		return w.member.explain(needs("Read", err))
 	}
+	for s := range prepared {
+		for i := range s.location.inputs {
+			in := &s.location.inputs[i]
+			in.committed = offsets[in.partitionID].inLog()
+		}
+	}
 	return nil
 }
 

@@ -48,31 +48,40 @@ func (p *preflight) topicOf(in topology.Input) *topology.Topic {
 func (p *preflight) startKeyGroup(ctx context.Context, inputs []topology.Input) (*task.KeyGroup, error) {
 	allowed := task.AllPartitioners()
 	var topics []string
-	var untested []topology.Input
+	var samples []task.Placement
 	found := map[string][]task.Partitioners{}
 	ownPartitioner := false
+	untested := false
 	for _, in := range inputs {
 		if in.Internal {
 			allowed = task.Murmur2
 			continue
 		}
 		topics = append(topics, in.Topic)
-		stored := p.storedPartitioners(in.Topic)
-		ownPartitioner = ownPartitioner || slices.Contains(stored, 0)
-		switch {
-		case len(stored) > 0:
+		if stored := p.storedPartitioners(in.Topic); len(stored) > 0 {
 			found[in.Topic] = stored
-		case hasProcessed(p.committed, in.Topic):
-			untested = append(untested, in)
-		case !p.hasOffsets(p.topicOf(in)) && !p.startsAtEnd(in):
-			found[in.Topic] = []task.Partitioners{p.sample(ctx, in).Fitting()}
+			ownPartitioner = ownPartitioner || slices.Contains(stored, 0)
+			continue
 		}
+		var sample task.Placement
+		switch read, err := p.wasRead(ctx, in); {
+		case err != nil:
+			return nil, err
+		case read:
+			untested = true
+			sample = p.sampleBothEnds(ctx, in)
+			ownPartitioner = ownPartitioner || sample.Fitting() == 0
+		case !p.hasOffsets(p.topicOf(in)) && !p.startsAtEnd(in):
+			sample = p.sample(ctx, in)
+		}
+		samples = append(samples, sample)
+		found[in.Topic] = []task.Partitioners{sample.Fitting()}
 	}
-	if ownPartitioner || p.hasOwnPartitioner(ctx, untested, allowed) {
+	// An application that has run without a test of its keys may be right although no common partitioner explains them
+	// all, and a sample cannot rule that out for later keys. So it stays untested, and the tasks store that decision.
+	// Only a repartition topic, or a key that two topics have in different partitions, can prove its results wrong.
+	if ownPartitioner || untested && allowed != task.Murmur2 && !haveSplitKey(samples) {
 		return task.NewKeyGroup(p.layout, topics, 0), nil
-	}
-	for _, in := range untested {
-		found[in.Topic] = []task.Partitioners{p.sample(ctx, in).Fitting()}
 	}
 	g := task.NewKeyGroup(p.layout, topics, allowed)
 	for _, topic := range topics {
@@ -85,31 +94,26 @@ func (p *preflight) startKeyGroup(ctx context.Context, inputs []topology.Input) 
 	return g, nil
 }
 
-// hasOwnPartitioner decides about inputs that the application has processed without a test of their keys. Its
-// results may be right although no common partitioner fits, and it must then keep running. The tasks store the decision.
-func (p *preflight) hasOwnPartitioner(ctx context.Context, inputs []topology.Input, allowed task.Partitioners) bool {
-	fitting := allowed
-	partitionOf := map[string]int{}
-	split := false
-	for _, in := range inputs {
-		sample := p.sample(ctx, in)
-		if sample.Fitting() == 0 {
-			return true
-		}
-		fitting &= sample.Fitting()
-		for partition, keys := range sample {
-			for _, key := range keys {
-				earlier, seen := partitionOf[string(key)]
-				split = split || seen && earlier != partition
-				partitionOf[string(key)] = partition
-			}
+// wasRead reports whether the state may include records of an input. A tool that sets the offsets replaces those of the
+// tasks, and only the changelogs then tell an existing application from a new one.
+func (p *preflight) wasRead(ctx context.Context, in topology.Input) (found bool, err error) {
+	found = hasProcessed(p.committed, in.Topic)
+	isSet := false
+	for id, position := range p.committed {
+		isSet = isSet || id.topic == in.Topic && !task.IsOwn(position.Metadata) && position.Metadata != startMetadata
+	}
+	for _, topic := range p.plan.Topics {
+		if isSet && !found && err == nil && topic.Role == topology.ChangelogRole {
+			found, err = p.holdsData(ctx, p.conn, topic.Name)
 		}
 	}
-	// A repartition topic, or a key that two topics have in different partitions, proves that the results are wrong.
-	if len(inputs) == 0 || allowed == task.Murmur2 || split {
-		return false
-	}
-	return fitting == 0 || len(partitionOf) == 0
+	return found, err
+}
+
+// haveSplitKey reports whether the samples of some topics have a key in different partitions.
+func haveSplitKey(samples []task.Placement) bool {
+	_, _, found := mergeSamples(samples...).SplitKey()
+	return found
 }
 
 // storedPartitioners returns the sets that the tasks have committed for a topic.
@@ -124,10 +128,11 @@ func (p *preflight) storedPartitioners(topic string) (sets []task.Partitioners) 
 	return sets
 }
 
-// hasProcessed reports whether a task has committed an offset after the start of a topic.
+// hasProcessed reports whether a task has committed an offset after the start of a topic. An offset that a tool or
+// commitStart has set only says where the application starts.
 func hasProcessed(committed positions, topic string) bool {
 	for id, position := range committed {
-		if id.topic == topic && position.Offset > 0 && position.Metadata != startMetadata {
+		if id.topic == topic && position.Offset > 0 && task.IsOwn(position.Metadata) {
 			return true
 		}
 	}

@@ -30,6 +30,8 @@ type location struct {
 type inputLocation struct {
 	partitionID
 	position task.Position // the committed offset, or else the offset at which to start
+	// committed is the last committed offset with its leader epoch; each commit advances it.
+	committed fetch.Position
 	// cursor is at position or, if the log has been truncated below that, at the offset where it diverges.
 	cursor     fetch.Cursor
 	truncation *fetch.TruncationError
@@ -106,8 +108,7 @@ func (w *worker) locateInputs(ctx context.Context, id taskID) (location, error) 
 
 // locateCommitted validates a committed offset with its leader epoch.
 func (w *worker) locateCommitted(ctx context.Context, p partitionID, committed position) (inputLocation, error) {
-	cursor := w.plan.cursor(p, fetch.Position{Offset: committed.Offset, Epoch: committed.leaderEpoch})
-	cursor, truncation, err := w.conn.validate(ctx, cursor)
+	cursor, truncation, err := w.conn.validate(ctx, w.plan.cursor(p, committed.inLog()))
 	if err != nil {
 		return inputLocation{}, err
 	}
@@ -118,6 +119,7 @@ func (w *worker) locateCommitted(ctx context.Context, p partitionID, committed p
 	in := inputLocation{
 		partitionID: p,
 		position:    committed.Position,
+		committed:   committed.inLog(),
 		cursor:      cursor,
 		truncation:  truncation,
 		moved:       !task.IsOwn(committed.Metadata),

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/sys/ptr"
 )
@@ -24,6 +25,11 @@ type position struct {
 	// It is fetch.NoEpoch if the task has read no batch, and for a commit without an epoch.
 	leaderEpoch int32
 	topicID     [16]byte // only in a position to commit
+}
+
+// inLog returns the offset with its leader epoch.
+func (p position) inLog() fetch.Position {
+	return fetch.Position{Offset: p.Offset, Epoch: p.leaderEpoch}
 }
 
 type positions map[partitionID]position

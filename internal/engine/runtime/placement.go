@@ -24,6 +24,8 @@ const (
 	// sampledRecords is the limit for each partition, and sampleBytes that for the keys of a topic.
 	sampledRecords = 10_000
 	sampleBytes    = 4 << 20
+	// newestOffsets is how far before the end of a partition the sample of its newest keys starts.
+	newestOffsets = 1000
 	// sampledKeyOverhead is about the memory that a key takes in addition to its bytes.
 	sampledKeyOverhead = 48
 )
@@ -103,23 +105,50 @@ func describePlacement(sample task.Placement) (finding string, split bool) {
 	return "", false
 }
 
-// sample returns the result of sampleKeys, which it calls once for each input.
+// sample returns the first keys that the application would read from an input. It reads each input once.
 func (p *preflight) sample(ctx context.Context, in topology.Input) task.Placement {
 	if p.samples[in.Topic] == nil {
-		p.samples[in.Topic] = p.sampleKeys(ctx, p.topicOf(in), in)
+		p.samples[in.Topic] = p.sampleKeys(ctx, in, p.sampleStart)
 	}
 	return p.samples[in.Topic]
 }
 
-// sampleKeys returns the first keys that the application would read from each partition of an input. After an error it
-// returns what it has: the tasks read the same records, and report any error that lasts.
-func (p *preflight) sampleKeys(ctx context.Context, topic *topology.Topic, in topology.Input) task.Placement {
+// sampleBothEnds returns the oldest and the newest keys of an input, whose producers may have changed in between.
+func (p *preflight) sampleBothEnds(ctx context.Context, in topology.Input) task.Placement {
+	nearEnd := func(ctx context.Context, id partitionID, _ topology.Input) (int64, error) {
+		end, err := p.conn.listOffset(ctx, id, fetch.Latest, fetch.ReadCommitted)
+		return end - newestOffsets, err
+	}
+	return mergeSamples(p.sample(ctx, in), p.sampleKeys(ctx, in, nearEnd))
+}
+
+// mergeSamples returns the distinct keys that some samples have in each partition.
+func mergeSamples(samples ...task.Placement) (merged task.Placement) {
+	for _, sample := range samples {
+		for partition, keys := range sample {
+			if partition == len(merged) {
+				merged = append(merged, nil)
+			}
+			keys = slices.Concat(merged[partition], keys)
+			slices.SortFunc(keys, bytes.Compare)
+			merged[partition] = slices.CompactFunc(keys, bytes.Equal)
+		}
+	}
+	return merged
+}
+
+// sampleKeys returns the first keys from the offset that start returns for each partition of an input. After an error
+// it returns what it has: the tasks read the same partitions, and report any error that lasts.
+func (p *preflight) sampleKeys(
+	ctx context.Context, in topology.Input, start func(context.Context, partitionID, topology.Input) (int64, error),
+) task.Placement {
+	topic := p.topicOf(in)
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	sample := make(task.Placement, topic.Partitions)
 	for partition := range topic.Partitions {
 		id := partitionID{topic.Name, partition}
-		from, err := p.sampleStart(ctx, id, in)
+		from, err := start(ctx, id, in)
 		if err != nil {
 			break
 		}

@@ -2,6 +2,7 @@ package runtime
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -31,17 +32,16 @@ func (a *App) checkMissing(ctx context.Context, c *conn, l *topology.Layout, mis
 	if len(committed) == 0 {
 		return nil
 	}
+	var errs []error
 	for _, contents := range l.Topology.Contents {
 		topic := topology.ChangelogTopic(l.ID, contents.Name)
 		isChangelog := func(t topology.Topic) bool { return t.Name == topic }
 		if contents.Repartition || !slices.ContainsFunc(missing, isChangelog) {
 			continue
 		}
-		if err := a.checkNewStore(l, &contents, committed); err != nil {
-			return err
-		}
+		errs = append(errs, a.checkNewStore(l, &contents, committed))
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 // checkNewStore checks a store without a changelog, in an application that has run before.
@@ -61,7 +61,7 @@ func (a *App) checkNewStore(l *topology.Layout, c *topology.Contents, committed 
 		return nil
 	case isTable && !accepted:
 		return fmt.Errorf("%s: the new table of topic %q would lack the rows that the application has already read as "+
-			"a stream; %s; to go on with only the later rows, add %q to Config.AcceptChanges",
+			"a stream, or that its offsets skip; %s; to go on with only the later rows, add %q to Config.AcceptChanges",
 			c.At, c.Name, l.ResetAdvice(), acceptance)
 	}
 	if accepted || c.Queue || isTopicTable(l, c.Name) {

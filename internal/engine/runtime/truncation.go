@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"slices"
 
 	"ottla.dev/ottla/internal/client/fetch"
@@ -45,18 +46,24 @@ func (w *worker) rewind(s *slot, input int, truncation *fetch.TruncationError) {
 	// Processed records of a repartition topic are deleted up to this offset. The offsets from the divergence on now
 	// belong to new records, which must stay.
 	s.purge[input] = min(s.purge[input], truncation.Divergence)
-	if processed && w.stopsAtLoss(s, s.location.inputs[input].partitionID, truncation) {
+	in := &s.location.inputs[input]
+	if processed && w.stopsAtLoss(s, in.partitionID, in.committed, truncation) {
 		return
 	}
-	cause := w.reportTruncation(s.location.inputs[input].partitionID, truncation,
+	cause := w.reportTruncation(in.partitionID, truncation,
 		fmt.Sprintf("continuing at offset %d, and the results may include the lost records", truncation.Divergence))
 	s.task.ReportLoss(cause)
 }
 
 // stopsAtLoss reports whether a truncation ends the run, and then sets slot.lost. The task commits nothing more, so its
 // next start finds the same truncation.
-func (w *worker) stopsAtLoss(s *slot, p partitionID, truncation *fetch.TruncationError) bool {
-	acceptance := p.topic + ":truncated"
+//
+// The position that the task last committed for the partition identifies the loss, so an entry that stays in the
+// configuration does not cover the next loss too. The offsets of the truncation would not do, because a running task
+// and its next start can find different ones.
+func (w *worker) stopsAtLoss(s *slot, p partitionID, committed fetch.Position, truncation *fetch.TruncationError) bool {
+	loss := fmt.Appendf(nil, "%d %d %d", p.partition, committed.Offset, committed.Epoch)
+	acceptance := fmt.Sprintf("%s:truncated:%08x", p.topic, crc32.ChecksumIEEE(loss))
 	hasState := slices.ContainsFunc(w.plan.Topics, func(t topology.Topic) bool {
 		return t.Role == topology.ChangelogRole
 	})
@@ -65,7 +72,7 @@ func (w *worker) stopsAtLoss(s *slot, p partitionID, truncation *fetch.Truncatio
 	}
 	// The cause is not wrapped, so that no caller takes it for a failure that a retry can cure.
 	s.lost = fmt.Errorf("%s, so the state no longer matches the input; %s to compute the state again; to go on "+
-		"with the state as it is, add %q to Config.AcceptChanges for one start",
+		"with the state as it is, add %q to Config.AcceptChanges",
 		p.wrap(truncation).Error(), w.layout.ResetAdvice(), acceptance)
 	return true
 }

@@ -3,6 +3,7 @@ package runtime
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -289,13 +291,21 @@ func TestStopAtLoss(t *testing.T) {
 				in.stop()
 			}
 			topic.ElectFollower()
-			if lossy == "in" {
-				in.fails("in:truncated")
+			if lossy != "in" {
+				in = b.start(top, cfg)
 			}
-			for range 2 {
-				b.start(top, cfg).fails(lossy + ":truncated")
+			in.fails(lossy + ":truncated:")
+			entry := regexp.MustCompile(lossy + `:truncated:\w+`).FindString(in.wait().Error())
+			b.start(top, cfg).fails(entry)
+
+			// The entry of another loss, here one at the same offset in another epoch, does not cover this one.
+			w := &worker{session: &session{App: &App{cfg: cfg, layout: in.layout}, plan: &plan{Layout: in.layout}}}
+			w.cfg.AcceptChanges = []string{entry}
+			if !w.stopsAtLoss(&slot{}, partitionID{lossy, 0}, fetch.Position{Offset: 2, Epoch: 99},
+				&fetch.TruncationError{Offset: 2, Divergence: 1}) {
+				t.Errorf("%s covers a later loss", entry)
 			}
-			cfg.AcceptChanges = []string{lossy + ":truncated"}
+			cfg.AcceptChanges = []string{entry}
 			checkTruncationReported(t, b.start(top, cfg), "log truncation")
 		})
 	}

@@ -12,8 +12,9 @@ import (
 // Options are the settings of a run that affect its topology.
 type Options struct {
 	Watermarks bool
-	// Idle is set if the watermarks follow the wall clock while the inputs are silent.
-	Idle bool
+	// IdleOnly is set if the run has watermarks only so that time passes while the inputs are silent. The user has then
+	// not stated that the input is out of order.
+	IdleOnly bool
 	// Bounded is set if the run has a start or an end.
 	Bounded bool
 	// From is the start of the run, or 0.
@@ -29,7 +30,7 @@ type plan struct {
 	policy  event.Policy
 	onError ErrorHandler
 	from    int64
-	idle    bool
+	idle    bool    // Options.IdleOnly
 	program []*Node // the nodes of all sub-topologies
 
 	running *sync.WaitGroup // Options.Calls
@@ -87,7 +88,7 @@ func (b *Builder) plans(o Options) (plans []*plan) {
 	byRoot := map[int]*plan{}
 	for i, n := range b.nodes {
 		if find(i) == i {
-			byRoot[i] = &plan{onError: b.onError, from: o.From, idle: o.Idle, program: b.nodes, running: o.Calls}
+			byRoot[i] = &plan{onError: b.onError, from: o.From, idle: o.IdleOnly, program: b.nodes, running: o.Calls}
 			plans = append(plans, byRoot[i])
 		}
 		byRoot[find(i)].nodes = append(byRoot[find(i)].nodes, n)

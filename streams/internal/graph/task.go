@@ -120,8 +120,8 @@ func since(from int64, source func([]topology.Record) error) func([]topology.Rec
 // Check makes the opening of the task fail if err is not nil.
 func (t *Task) Check(err error) { t.err = cmp.Or(t.err, err) }
 
-// FollowsWallClock reports whether time passes while the inputs are silent.
-func (t *Task) FollowsWallClock() bool { return t.plan.idle }
+// IdleOnly returns Options.IdleOnly.
+func (t *Task) IdleOnly() bool { return t.plan.idle }
 
 // Hooks returns the hooks of a node.
 func (t *Task) Hooks(n *Node) *Hooks { return t.hooks[n] }
