@@ -245,11 +245,7 @@ func (w *changeWriter) remove(existing row, copied *kgo.Record) error {
 	})
 	for _, v := range append(holders, existing.Version) {
 		r := &kgo.Record{Partition: v.Partition, Timestamp: w.options.Now}
-		if w.table.KeyNamesRow(v) {
-			takeKey(r, v.Record)
-		} else if key, err := w.target.schemas.encodeKey(w.table.RecordKey(v)); err == nil {
-			r.Key = key
-		} else {
+		if err := w.setTombstoneKey(r, v); err != nil {
 			return err
 		}
 		if slices.ContainsFunc(sent, func(o *kgo.Record) bool { return hasSameOrigin(o, r) }) {
@@ -264,6 +260,29 @@ func (w *changeWriter) remove(existing row, copied *kgo.Record) error {
 		}
 	}
 	return nil
+}
+
+// setTombstoneKey gives a tombstone a key from which the table learns that the row of v is deleted.
+//
+// Say the row 7 has the Kafka key order-7. Its tombstone needs the key 7, but compaction would remove that tombstone
+// and keep the record, so the row would return. A record that deletes the row under the key order-7 is no remedy: the
+// topic's consumers would take it for a new version, and compaction would remove any other row with that Kafka key.
+func (w *changeWriter) setTombstoneKey(r *kgo.Record, v sql.Version) (err error) {
+	if w.table.KeyNamesRow(v) {
+		takeKey(r, v.Record)
+		return nil
+	}
+	if r.Key, err = w.target.schemas.encodeKey(w.table.RecordKey(v)); err != nil || v.Record.Key == nil {
+		return err
+	}
+	compacted, err := w.isCompacted(w.ctx, w.table.Topic, w.target)
+	if err != nil || !compacted {
+		return err
+	}
+	return sqlstate.Errorf(sqlstate.FeatureNotSupported,
+		"cannot remove the row %s: its record has another key, %.60q, so compaction would bring the row back\n"+
+			"Use a table over the topic %s whose primary key is the key of the records, such as _key text PRIMARY KEY.",
+		w.table.DescribeKey(v), v.Record.Key, w.table.Topic)
 }
 
 func (w *changeWriter) add(existing row, r *kgo.Record) error {

@@ -106,6 +106,28 @@ func TestAnUpdateKeepsHeadersAndMovesTheKafkaKey(t *testing.T) {
 	u.expect("1|order\n1|order\n5|order", "SELECT _key, _headers->>'type' FROM app WHERE _value IS NOT NULL")
 }
 
+func TestARowIsRemovedOnlyIfCompactionCannotBringItBack(t *testing.T) {
+	t.Parallel()
+	u := newUser(t, ottlatest.NewCluster(t).Bootstrap())
+	for _, policy := range []string{"compact", "delete"} {
+		u.createTopic(policy, 1)
+		u.setConfig(policy, "cleanup.policy", policy)
+		u.write(policy, "order-1", `{"id":1,"n":1}`, "2", `{"id":2,"n":2}`)
+	}
+	u.create("CREATE TABLE plain (id int PRIMARY KEY, n int) WITH (topic = 'delete')", "DELETE FROM plain")
+	u.expect("0", "SELECT count(*) FROM plain")
+
+	u.create("CREATE TABLE t (id int PRIMARY KEY, n int) WITH (topic = 'compact')")
+	const refusal = "error 0A000: cannot remove the row (id)=(1)"
+	u.expect(refusal, "DELETE FROM t")
+	u.expect(refusal, "UPDATE t SET id = 5 WHERE id = 1")
+	u.create("UPDATE t SET n = 7", "DELETE FROM t WHERE id = 2")
+	u.expect("1|7", "SELECT * FROM t")
+
+	u.create("CREATE TABLE keyed (_key text PRIMARY KEY, id int) WITH (topic = 'compact')", "DELETE FROM keyed")
+	u.expect("2\norder-1", "SELECT _key FROM compact WHERE _value IS NULL")
+}
+
 func TestInsertCopiesTombstonesAndValuesThatAreNoObjects(t *testing.T) {
 	t.Parallel()
 	cluster := ottlatest.NewCluster(t)

@@ -3,13 +3,18 @@ package session
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"strings"
 	"time"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // A JDBC batch has an INSERT for each row. Asking the cluster about topics, tables and formats for each would take
@@ -36,7 +41,8 @@ type targetName struct {
 // target is a topic that a statement may write.
 type target struct {
 	topicLayout
-	schemas recordSchemas
+	schemas   recordSchemas
+	compacted *bool // nil until a statement needs to know
 }
 
 type topicLayout struct {
@@ -130,6 +136,31 @@ func (c *call) targetOf(ctx context.Context, s syntax.Statement, q *sql.Query) (
 	}
 	c.tx.checks.targets[name] = to
 	return to, nil
+}
+
+func (c *call) isCompacted(ctx context.Context, topic string, to *target) (bool, error) {
+	if to.compacted != nil {
+		return *to.compacted, nil
+	}
+	err := c.retry(ctx, func() error {
+		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+		defer cancel()
+		described, err := admin.ConfigsOf(ctx, c.client, admin.ConfigQuery{}, admin.TopicResource(topic))
+		for _, config := range described.Entries {
+			if config.Name == "cleanup.policy" {
+				to.compacted = new(strings.Contains(ptr.Deref(config.Value), "compact"))
+			}
+		}
+		return err
+	})
+	switch {
+	case errclass.Denied(err):
+		return false, sqlstate.Errorf(sqlstate.InsufficientPrivilege, "permission denied: removing a row whose record "+
+			"has another key needs DescribeConfigs on the topic %s, which must not be compacted", topic)
+	case err != nil:
+		return false, fmt.Errorf("cannot find out whether topic %s is compacted: %w", topic, err)
+	}
+	return ptr.Deref(to.compacted), nil
 }
 
 func (c *call) layoutOf(ctx context.Context, topic string) (layout topicLayout, _ error) {

@@ -61,6 +61,13 @@ func (u *user) createTopic(name string, partitions int32) {
 	})
 }
 
+func (u *user) setConfig(topic, name, setting string) {
+	u.t.Helper()
+	altered, err := u.admin.AlterTopicConfigs(u.t.Context(), []kadm.AlterConfig{{Name: name, Value: &setting}}, topic)
+	u.must(nil, err)
+	u.must(nil, altered[0].Err)
+}
+
 func (u *user) parse(text string) syntax.Statement {
 	u.t.Helper()
 	statements, err := syntax.Parse(text)
