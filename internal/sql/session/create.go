@@ -221,9 +221,7 @@ func (c *call) createView(ctx context.Context, s syntax.Statement, e catalog.Ent
 	}
 	id, err := c.createTopic(ctx, e.Name, e.Settings.Partitions, cmp.Or(e.Settings.ReplicationFactor, -1), configs)
 	if errors.Is(err, kerr.TopicAlreadyExists) {
-		return syntax.Errorf(s.Source, s.Name.Span,
-			"topic %q already exists; a materialized view creates its own topic, and INSERT INTO writes to an existing one",
-			e.Name)
+		return c.topicIsTaken(ctx, s, e.Name)
 	} else if err != nil {
 		return err
 	}

@@ -110,9 +110,9 @@ func (c *call) wasDropped(ctx context.Context, found *catalog.Catalog, topic str
 
 // checkDropped rejects a query that names a dropped table, and would get the records of its topic instead. The topic of
 // an application can be read as before its table was declared.
-func (c *call) checkDropped(ctx context.Context, q *sql.Query) error {
+func (c *call) checkDropped(ctx context.Context, s syntax.Statement, q *sql.Query) error {
 	topics := q.TopicInputs()
-	if q.Target != "" && q.TargetID() == "" {
+	if q.Target != "" && q.TargetID() == "" && s.Kind != syntax.CreateView { // createView rejects an existing topic
 		topics = append(topics, q.Target)
 	}
 	for _, topic := range topics {
@@ -133,6 +133,19 @@ func (c *call) checkDropped(ctx context.Context, q *sql.Query) error {
 		}
 	}
 	return nil
+}
+
+// topicIsTaken returns the error for a materialized view with the name of a topic, which a dropped table may have left.
+func (c *call) topicIsTaken(ctx context.Context, s syntax.Statement, topic string) error {
+	current, err := c.access(ctx, topic)
+	if table, found := c.dropped.Of(topic, current.id); err == nil && found && !table.Declared {
+		return syntax.CodedErrorf(sqlstate.DuplicateTable, s.Source, s.Name.Span,
+			"topic %[1]q still has the records of the dropped table, and a materialized view creates its own topic; "+
+				"choose another name, or delete them with `ottla topic delete %[1]s`", topic)
+	}
+	return syntax.Errorf(s.Source, s.Name.Span,
+		"topic %q already exists; a materialized view creates its own topic, and INSERT INTO writes to an existing one",
+		topic)
 }
 
 // markDropped precedes the tombstone of a table.

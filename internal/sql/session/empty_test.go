@@ -124,3 +124,10 @@ func TestDropTableWarnsOfTheTopicWithItsName(t *testing.T) {
 		t.Errorf("the warning is %q", got)
 	}
 }
+
+func TestAViewCannotTakeTheTopicOfADroppedTable(t *testing.T) {
+	t.Parallel()
+	u := newUser(t, ottlatest.NewCluster(t).Bootstrap())
+	u.create("CREATE TABLE source (n int)", "CREATE TABLE t (n int)", "DROP TABLE t")
+	u.expect("error 42P07", "CREATE MATERIALIZED VIEW t AS SELECT n FROM source")
+}

@@ -269,7 +269,7 @@ func (c *call) runQuery(ctx context.Context, statement syntax.Statement, open Op
 		return result, c.explainUnknownName(ctx, err)
 	}
 	defer q.Close()
-	if err := cmp.Or(c.checkDropped(ctx, q), c.tx.checkViews(q)); err != nil {
+	if err := cmp.Or(c.checkDropped(ctx, statement, q), c.tx.checkViews(q)); err != nil {
 		return result, err
 	}
 	in := c.inputsOf(q)
