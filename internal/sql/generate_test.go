@@ -354,6 +354,22 @@ func (g *generator) records(n int) (all []*kgo.Record) {
 	return all
 }
 
+// breakRecords turns some records into tombstones, and returns the topics with broken values in their place.
+func (g *generator) breakRecords(data topics) topics {
+	broken := topics{}
+	for _, topic := range []string{"t", "u"} {
+		for i, r := range data[topic] {
+			copied := *r
+			if whole := string(r.Value); whole != "" && i%8 == 3 {
+				copied.Value = []byte(g.pick("text", "[1]", whole[:len(whole)-1], whole+"}"))
+				r.Value = nil
+			}
+			broken[topic] = append(broken[topic], &copied)
+		}
+	}
+	return broken
+}
+
 func newGenerator(seed uint64) (*generator, topics) {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
 	return g, topics{"t": g.records(60), "u": g.records(30)}

@@ -144,11 +144,16 @@ func (v view) materialize(tb testing.TB, data topics, r *rand.Rand) []*kgo.Recor
 // asView returns the rows of a query as a materialized view gives them, or false if it cannot be one.
 func asView(t *testing.T, data topics, text string, r *rand.Rand) ([]string, string, bool) {
 	t.Helper()
+	return setup{}.asView(t, data, text, r)
+}
+
+func (s setup) asView(t *testing.T, data topics, text string, r *rand.Rand) ([]string, string, bool) {
+	t.Helper()
 	var names []string
-	for i := range (setup{}).must(t, data, text).columns {
+	for i := range s.must(t, data, text).columns {
 		names = append(names, fmt.Sprint("c", i))
 	}
-	v, err := planView(t, data, nil, fmt.Sprintf("CREATE MATERIALIZED VIEW v (%s) WITH (partitions = %d) AS %s",
+	v, err := s.planView(t, data, fmt.Sprintf("CREATE MATERIALIZED VIEW v (%s) WITH (partitions = %d) AS %s",
 		strings.Join(names, ", "), 1+r.IntN(4), text))
 	if err != nil {
 		if !strings.Contains(err.Error(), "a persistent query") {
@@ -178,6 +183,39 @@ func TestViewsMatchHistory(t *testing.T) {
 		if !accepted[shape.name] &&
 			!slices.Contains([]string{"ranks", "join of subqueries", "union", "two joins"}, shape.name) {
 			t.Errorf("no query of the shape %q ran as a view", shape.name)
+		}
+	}
+}
+
+// With null_on_error, a broken record has no fields, like a tombstone. Without it, a query may also fail at the record.
+func TestBrokenRecordsHaveNoFieldsOrFailAQuery(t *testing.T) {
+	for _, s := range seed.Each(1) {
+		g, data := newGenerator(s)
+		broken := g.breakRecords(data)
+		failed := 0
+		for i := range 2 * len(shapes) {
+			text, _ := g.query(shapes[i%len(shapes)])
+			want := setup{}.must(t, data, text).rows(t, false)
+			expect := func(reader string, got []string) {
+				if !slices.Equal(got, want) {
+					t.Errorf("seed %d, %s: %s\n%s", s, reader, text, difference(got, want))
+				}
+			}
+			lenient := setups[g.IntN(len(setups))]
+			lenient.lenient = true
+			expect("with null_on_error", lenient.must(t, broken, text).rows(t, false))
+			if got, _, ok := (setup{lenient: true}).asView(t, broken, text, g.Rand); ok {
+				expect("as a view", got)
+			}
+			if r, err := (setup{}).run(t, broken, text); strings.Contains(textOfGap(err), "the record at offset") {
+				failed++
+			} else {
+				must(t, err)
+				expect("by default", r.rows(t, false))
+			}
+		}
+		if failed < len(shapes) {
+			t.Errorf("seed %d: only %d queries have failed", s, failed)
 		}
 	}
 }
