@@ -152,11 +152,20 @@ func (b *binder) lookUp(sub *subquery, rows *keyedRows, required bool, at syntax
 
 // summarize adds a join with one row for each key, and returns the results of aggregates over the rows of the key.
 func (b *binder) summarize(sub *subquery, rows *keyedRows, at syntax.Span, calls ...*expr) []*expr {
-	g := b.grouping(rows.node, at, rows.keys)
+	g := b.lookupGrouping(rows.node, at, rows.keys)
 	results := b.grouped(g, "", calls...)
 	alwaysMatches := len(rows.keys) == 0 // an aggregate without keys has a row even for an empty input
 	b.lookUp(sub, &keyedRows{node: g, keys: g.keyColumns(), outerKeys: rows.outerKeys}, alwaysMatches, at)
 	return results
+}
+
+// lookupGrouping returns a grouping by the keys of a subquery's join.
+func (b *binder) lookupGrouping(input node, at syntax.Span, keys []*expr) *aggregate {
+	g := b.grouping(input, at, keys)
+	for _, c := range g.columns {
+		c.ofLookup = true
+	}
+	return g
 }
 
 func (a *aggregate) keyColumns() (keys []*expr) {
@@ -181,7 +190,7 @@ func (b *binder) exists(sub *subquery, rows *keyedRows, required bool, at syntax
 		keys = []*expr{boolean(true, at)}
 	}
 	// The grouping leaves one row for each key, so that the join does not repeat an outer row.
-	g := b.grouping(rows.node, at, keys)
+	g := b.lookupGrouping(rows.node, at, keys)
 	distinct := g.keyColumns()
 	b.lookUp(sub, &keyedRows{node: g, keys: distinct[:len(rows.keys)], outerKeys: rows.outerKeys}, required, at)
 	if required { // the inner join has dropped the rows without a match

@@ -55,9 +55,10 @@ func (q *Query) addChecks() {
 			q.insertKeys(&n.input, check{layout: n.from, keys: n.comparedValues(), state: n.store})
 		case *sort:
 			written := n.order[:len(n.order)-n.tieKeys]
-			q.insertKeys(&n.input, check{layout: n.from, keys: slices.Concat(n.partition, written), state: n.store})
+			keys := withoutDomain(slices.Concat(n.partition, written))
+			q.insertKeys(&n.input, check{layout: n.from, keys: keys, state: n.store})
 		case *over:
-			keys := slices.Concat(n.partition, n.order)
+			keys := withoutDomain(slices.Concat(n.partition, n.order))
 			q.insert(&n.input, check{layout: n.from, keys: keys, state: n.store})
 		case *window:
 			q.insert(&n.input, check{layout: n.from, keys: n.keys, time: n.ownTime(), state: n.store})
@@ -73,6 +74,7 @@ func (q *Query) addChecks() {
 			}
 		}
 	}
+	q.noteListing()
 	// A runner of an earlier release rejects this field, so a plan whose results it cannot change goes without.
 	needed := !q.Persistent || dependsOnChecks(q.root)
 	for _, s := range q.scans {
@@ -142,7 +144,7 @@ func (q *Query) insert(place *node, c check) {
 
 // mayMixKinds reports whether e can be text in one row and a number in another.
 func mayMixKinds(e *expr) bool {
-	if isArithmetic(e.op) || e.op == opAsNumber || e.op == opAsPartition || e.op == opExactKey {
+	if isArithmetic(e.op) || e.op == opAsNumber || e.op == opAsKey || e.op == opAsPartition || e.op == opExactKey {
 		return false
 	}
 	isText := e.col != nil && (e.col.pseudo == "_key" || e.col.pseudo == valueColumn)
@@ -152,7 +154,12 @@ func mayMixKinds(e *expr) bool {
 
 // comparedValues returns the keys of a grouping, and the values that its calls order or tell apart.
 func (a *aggregate) comparedValues() []*expr {
-	values := slices.Clone(a.keys)
+	var values []*expr
+	for i, key := range a.keys {
+		if a.columns[i].exactKey == nil {
+			values = append(values, key)
+		}
+	}
 	for _, call := range a.calls {
 		args := rowArguments(call)
 		if !call.distinct {
@@ -196,7 +203,9 @@ func (q *Query) checkJoin(j *join, id int, times [2]*expr) {
 				j.keys[side][i] = converted(opAsKey, key, &reading{zone: time.UTC})
 			}
 		}
-		q.insert(&j.inputs[side], c)
+		if !q.insertBelowLookup(j.inputs[side], c) {
+			q.insert(&j.inputs[side], c)
+		}
 	}
 }
 

@@ -32,6 +32,30 @@ func (s *scan) readsUndeclared() bool {
 // isAlwaysReadable reports whether a column has its value even in a bad record.
 func isAlwaysReadable(c *column) bool { return c.pseudo != "" && c.pseudo != typedKeyColumn }
 
+// noteListing marks the scan of SELECT * FROM t if a sample has turned the * into fields. As with any other *, a record
+// that is no object must not keep the user from seeing the topic, so it is a row of NULLs, which a warning names. That
+// does not hold once a step computes, selects or sorts by a field.
+func (q *Query) noteListing() {
+	if q.Persistent || q.Target != "" || len(q.scans) != 1 {
+		return
+	}
+	s := q.scans[0]
+	lists := s.sampled > 0 && q.selectsStar
+	walk(q.root, func(n node) {
+		_, isProject := n.(*project)
+		switch n.(type) {
+		case *scan, *limit, *check:
+		case *project, *filter, *sort:
+			for _, e := range exprsOf(n) {
+				lists = lists && (isProject && (*e).col != nil || (*e).only(isAlwaysReadable))
+			}
+		default:
+			lists = false
+		}
+	})
+	s.lists = lists
+}
+
 // keepWrittenDigits turns the numbers of a batch that a double would change into numerics.
 func (d *decoder) keepWrittenDigits() {
 	for i := range d.values {
@@ -98,7 +122,7 @@ func (d *decoder) failsAt(kind int) bool {
 	case tombstone: // it has no fields to lose
 		return false
 	case notObject: // * and _value show such records as they are
-		return len(d.fields) > 0
+		return len(d.fields) > 0 && !d.lists
 	case undecodable: // _value shows its bytes, and so may *
 		return (len(d.fields) > 0 || d.parses && !d.showsText) && !d.allowStale
 	}

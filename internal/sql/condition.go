@@ -50,7 +50,7 @@ func CompileCondition(source string, e *syntax.Expr, inputs []string, now time.T
 		return nil, b.err
 	}
 
-	p := &problems{source: source, byKey: map[problemKey]*problem{}}
+	p := &problems{source: source, byKey: map[problemKey]*problem{}, ofCondition: true}
 	p.callLimits = callLimits{maxBuilt: maxConditionBytes, maxSteps: maxCallSteps}
 	c := compiler{functions: b.functions, layout: layout, problems: p}
 	return &Condition{eval: c.boolean(bound), problems: p}, nil

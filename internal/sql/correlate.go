@@ -426,8 +426,16 @@ func (d *decorrelator) carryKeys(place *node, keys []*expr) {
 			d.failUnsupported(n.span,
 				"an aggregate without GROUP BY is not supported at this place in a correlated subquery")
 		}
+		var first *column
 		for i, key := range keys {
+			if i == 0 {
+				first = key.col
+			}
 			col := n.columnFor(key)
+			col.ofLookup = true
+			if i > 0 && key.col != nil && key.col.exactKey != nil && key.col.exactKey == first {
+				col.exactKey = keys[0].col
+			}
 			n.addKey(key, col)
 			keys[i] = ref(col, key.span)
 		}

@@ -102,7 +102,11 @@ func (d domain) values() *aggregate {
 		}
 	}
 	values := d.exprs(s, d.references)
-	return d.grouping(n, d.at, append([]*expr{apply(opExactKey, d.at, values...)}, values...))
+	g := d.grouping(n, d.at, append([]*expr{apply(opExactKey, d.at, values...)}, values...))
+	for _, c := range g.columns[1:] {
+		c.exactKey = g.columns[0]
+	}
+	return g
 }
 
 // attachToJoin takes the keys from a side that is never padded with NULL. The other side needs its own copy of the

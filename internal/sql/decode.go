@@ -42,6 +42,7 @@ type decoder struct {
 	selection *decode.Selection // a shortcut for Avro and Protobuf, or nil
 
 	checked    bool // see scan.checked
+	lists      bool // see scan.lists
 	allowStale bool // without a registry, a record with a schema ID is only a bad record
 
 	records []*kgo.Record // of the batch
@@ -118,6 +119,7 @@ func newDecoder(s *scan, registry decode.Registry) *decoder {
 	d.decodes = d.parses || slices.ContainsFunc(layout, func(c *column) bool { return c.pseudo == "_value" })
 	d.showsText = s.showsText || s.copies
 	d.checked = s.checked && s.table == nil
+	d.lists = s.lists
 	if s.table != nil && !s.table.Debezium {
 		d.flat = newFlatDecoder(d)
 	}

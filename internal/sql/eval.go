@@ -230,11 +230,8 @@ func (c compiler) comparison(e *expr) eval {
 	return func(row value.Row) value.Value {
 		pair := [2]value.Value{left(row), right(row)}
 		order, ok := c.compare(e, 1, pair[0], pair[1])
-		if !ok {
+		if !ok || mixed != nil && !mixed.allows(pair, results[order+1]) {
 			return value.Value{}
-		}
-		if mixed != nil {
-			mixed.check(pair, results[order+1])
 		}
 		// Text was compared with a literal that is a valid time. Warn if comparing them as times gives another
 		// result, as it can with different formats or offsets.

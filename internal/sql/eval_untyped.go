@@ -43,6 +43,9 @@ func (c compiler) untyped(e *expr) eval {
 	if e.typ.Kind != value.Null || !isFunction(c.functions, e.op) || e.op == function.Quantified {
 		return nil
 	}
+	if e.op == "greatest" || e.op == "least" {
+		return c.outermost(e)
+	}
 	call := c.call(e) // it may return a member or an element, whose digits the scan has not seen
 	return func(row value.Row) value.Value { return call(row).AsWritten() }
 }
@@ -211,46 +214,92 @@ func (c compiler) compareUntyped(e *expr, a, b value.Value) (order int, ok bool)
 }
 
 // mixedOrder watches an inequality such as amount > '50' or price > cost. It compares 100 as a number, but "250.50" as
-// text, which is below '50'. Either rule may be meant, but not both, so the query fails once it has used both, and the
+// text, which is below '50'. Either rule may be meant, but not both, so a query fails once it has used both, and the
 // choice has changed a result.
+//
+// That needs a memory of all rows. A task of a view sees only some partitions, a live query must get the same error
+// again when it retracts a row, and a filter judges each record alone. These fail at any row for which the rules
+// differ, unless an operand is declared or cast as text.
 type mixedOrder struct {
 	e        *expr
 	problems *problems
+	isOpen   bool // no operand states that text is meant
 	// number has been compared as a number, and text with the other result than its number gives. Both start as NULL.
 	number, text value.Value
 }
 
-// mixedOrderOf returns nil unless e is an inequality that may compare two texts of which one has no type. It also does
-// for a persistent query, whose errors must not depend on what a task has seen since its start.
+// mixedOrderOf returns nil unless e is an inequality that may compare two texts of which one has no type.
 func (c compiler) mixedOrderOf(e *expr) *mixedOrder {
 	isNoText := func(arg *expr) bool { return arg.typ.Kind != value.Null && arg.typ.Kind != value.Text }
-	if e.untyped == nil || !isOrdering(e.op) || c.problems == nil || c.problems.persistent ||
+	if c.problems == nil || e.untyped == nil && !c.problems.ofCondition || !isOrdering(e.op) ||
 		slices.ContainsFunc(e.args, isNoText) {
 		return nil
 	}
-	return &mixedOrder{e: e, problems: c.problems}
+	isTyped := func(arg *expr) bool { return arg.op != opConst && !mayMixKinds(arg) }
+	isOpen := slices.ContainsFunc(e.args, mayMixKinds) && !slices.ContainsFunc(e.args, isTyped)
+	return &mixedOrder{e: e, problems: c.problems, isOpen: isOpen}
 }
 
-// check takes the operands and the result of one comparison.
-func (m *mixedOrder) check(pair [2]value.Value, result bool) {
+// allows takes the operands and the result of one comparison, and reports whether the result stands.
+func (m *mixedOrder) allows(pair [2]value.Value, result bool) bool {
+	p := m.problems
+	if p.persistent || p.failing != nil || p.ofCondition {
+		if m.isOpen && m.differsAsNumbers(pair, result) {
+			p.report(m.e, errNumberText, becomesNull, pair[0], pair[1])
+			return false
+		}
+		return true
+	}
 	for _, v := range pair {
 		if m.number.IsNull() && v.IsNumber() {
 			m.number = v.Clone()
 		}
 	}
-	if m.text.IsNull() && pair[0].Kind == value.Text && pair[1].Kind == value.Text && value.IsNumberText(pair[1].S) {
-		x, isNumber := value.NumberOfText(pair[0].S)
-		y, _ := value.NumberOfText(pair[1].S)
-		if order, ok := value.Compare(x, y); isNumber && ok && resultsOf(m.e.op)[order+1] != result {
-			m.text = example(pair[0])
-			if m.e.args[0].op == opConst {
-				m.text = example(pair[1])
-			}
+	if m.text.IsNull() && m.differsAsNumbers(pair, result) {
+		m.text = example(pair[0])
+		if m.e.args[0].op == opConst {
+			m.text = example(pair[1])
 		}
 	}
-	// A live query that counts its failing rows could not take this error back when the row is retracted.
-	if !m.number.IsNull() && !m.text.IsNull() && m.problems.failing == nil {
-		m.problems.report(m.e, errMixedKinds, isKeptApart, m.number, m.text)
+	if !m.number.IsNull() && !m.text.IsNull() {
+		p.report(m.e, errNumberText, isKeptApart, m.number, m.text)
+	}
+	return true
+}
+
+// differsAsNumbers reports whether the operands are texts that spell numbers, and these give another result.
+func (m *mixedOrder) differsAsNumbers(pair [2]value.Value, result bool) bool {
+	if pair[0].Kind != value.Text || pair[1].Kind != value.Text || !value.IsNumberText(pair[1].S) {
+		return false
+	}
+	x, isNumber := value.NumberOfText(pair[0].S)
+	y, _ := value.NumberOfText(pair[1].S)
+	order, ok := value.Compare(x, y)
+	return isNumber && ok && resultsOf(m.e.op)[order+1] != result
+}
+
+// outermost compiles greatest or least. Like a comparison, it reads text as a number if another argument is a number.
+func (c compiler) outermost(e *expr) eval {
+	args := c.all(e.args)
+	values := make(value.Row, len(args))
+	read := make([]eval, len(args))
+	for i := range read {
+		read[i] = func(values value.Row) value.Value { return values[i] }
+	}
+	call := c.callWith(e, read, nil)
+	return func(row value.Row) value.Value {
+		for i, arg := range args {
+			values[i] = arg(row)
+		}
+		for i, v := range values {
+			if v.Kind != value.Text || !slices.ContainsFunc(values, value.Value.IsNumber) {
+				continue
+			}
+			if n, ok := value.NumberOfText(v.S); ok {
+				values[i] = n
+			}
+		}
+		return call(values).AsWritten()
 	}
 }
 

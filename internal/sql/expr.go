@@ -19,13 +19,17 @@ type column struct {
 	owner int    // the ID of that node
 	label string // its name in a late row, unless it is the column of a scan
 
-	// These five are for planning, and not part of stored plans.
+	// These are for planning, and not part of stored plans.
 	typ     value.Type
 	schemas versions
 	rule    *ForeignRule // see bind_comparison.go
 	literal *expr        // the literal that the column selects, whose type a UNION may still decide
 	// envelope is set for a * above a UNION or DISTINCT, to read Kafka Connect's envelope; see bind_envelope.go.
 	envelope envelopeReader
+	// ofLookup marks a key by which a subquery is grouped only to be joined; see check_subquery.go.
+	ofLookup bool
+	// exactKey is set for a value of a domain. Rows that agree in that column have identical values in this one.
+	exactKey *column
 
 	// The following are set for the columns of a scan.
 	scan     *scan

@@ -29,6 +29,7 @@ var (
 
 	errIncomparable = sqlstate.Errorf(sqlstate.DatatypeMismatch, "comparison of different kinds")
 	errMixedKinds   = sqlstate.Errorf(sqlstate.DatatypeMismatch, "mixed kinds of values")
+	errNumberText   = sqlstate.Errorf(sqlstate.DatatypeMismatch, "different order as numbers and as text")
 	errNullTime     = sqlstate.Errorf(sqlstate.DataException, "missing time")
 	errSeconds      = errors.New("time that looks like epoch seconds")
 
@@ -63,6 +64,7 @@ type problems struct {
 	persistent  bool
 	nullOnError bool // see Options.NullOnError
 	checked     bool // see scan.checked
+	ofCondition bool // the expression is a Condition, and not part of a query
 	raising
 	failing *failingRows // nil unless an error counts only until its row is retracted
 	callLimits
@@ -120,7 +122,7 @@ func (p *problems) report(e *expr, reason error, outcome string, values ...value
 	}
 	found := p.byKey[key]
 	if found == nil {
-		found = &problem{outcome: outcome, advice: advice(reason, values), first: p.describe(e, reason, values)}
+		found = &problem{outcome: outcome, advice: advice(e, reason, values), first: p.describe(e, reason, values)}
 		p.byKey[key] = found
 		p.all = append(p.all, found)
 		// A value beyond a limit, such as text of more than 64 MiB, ends the query even where isError allows a warning.
@@ -146,7 +148,7 @@ func (p *problem) String() string {
 }
 
 // advice returns a clause that says how to avoid a problem, or "".
-func advice(reason error, values []value.Value) string {
+func advice(e *expr, reason error, values []value.Value) string {
 	of := func(class value.Kind) int {
 		return slices.IndexFunc(values, func(v value.Value) bool { return v.Class() == class })
 	}
@@ -162,6 +164,10 @@ func advice(reason error, values []value.Value) string {
 		return "; convert seconds with to_timestamp(…), and milliseconds with to_timestamp(… / 1000)"
 	case errors.Is(reason, errMixedKinds):
 		return "; cast the field to one type, such as ::numeric or ::text"
+	case errors.Is(reason, errNumberText):
+		return "; write a number without quotes, or cast the field with ::numeric or ::text"
+	case errors.Is(reason, errKind) && takesFraction(e, values):
+		return "; / keeps the fraction of a field without a type, so write div(a, b) for an integer"
 	case errors.Is(reason, errNullTime):
 		return "; exclude such rows with WHERE … IS NOT NULL"
 	case !errors.Is(reason, errIncomparable) && !errors.Is(reason, errKind):
@@ -178,6 +184,18 @@ func advice(reason error, values []value.Value) string {
 		return "; cast the field with ::numeric or ::text, or exclude such values with WHERE or CASE"
 	}
 	return ""
+}
+
+// takesFraction reports whether an argument of a call such as substr(s, n / 2 + 1) is a quotient that is no integer.
+func takesFraction(e *expr, values []value.Value) bool {
+	isQuotient := func(e *expr) bool { return e.op == "/" && e.untyped != nil }
+	for i, v := range values[:min(len(values), len(e.args))] {
+		_, isInteger := function.Integer.Convert(v)
+		if v.IsNumber() && !isInteger && !isArithmetic(e.op) && e.args[i].find(isQuotient) != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // memberUse counts the objects in which an expression has looked for a member.

@@ -101,17 +101,17 @@ func (p *problems) raise(e *expr, reason error, values []value.Value) {
 	switch {
 	case p.cause != nil && p.failing == nil: // the first error ends the query, so keep it
 	case p.persistent:
-		p.cause = errors.New(p.describe(e, reason, values) + avoidanceHint(reason, values))
+		p.cause = errors.New(p.describe(e, reason, values) + avoidanceHint(e, reason, values))
 	case p.strict:
 		p.cause = syntax.CodedErrorf(codeOf(reason), p.source, e.span, "%s%s",
-			p.describe(e, reason, values), cmp.Or(remedy(reason), advice(reason, values)))
+			p.describe(e, reason, values), cmp.Or(remedy(reason), advice(e, reason, values)))
 	default:
 		code := codeOf(reason)
 		if errors.Is(reason, errKind) { // in PostgreSQL, a JSON value of the wrong kind is not a type error
 			code = sqlstate.InvalidParameterValue
 		}
 		p.cause = syntax.CodedErrorf(code, p.source, e.span, "%s%s. For NULL and a warning instead, %s",
-			p.describe(e, reason, values), avoidanceHint(reason, values), nullOnErrorAdvice)
+			p.describe(e, reason, values), avoidanceHint(e, reason, values), nullOnErrorAdvice)
 	}
 }
 
@@ -122,7 +122,7 @@ func codeOf(reason error) sqlstate.Code {
 }
 
 // avoidanceHint returns a clause that says how a query can avoid an error.
-func avoidanceHint(reason error, values []value.Value) string {
+func avoidanceHint(e *expr, reason error, values []value.Value) string {
 	switch {
 	case isBeyondLimit(reason):
 		return remedy(reason)
@@ -131,7 +131,7 @@ func avoidanceHint(reason error, values []value.Value) string {
 	case errors.Is(reason, errManyRows):
 		return "; give it an aggregate, or ORDER BY and LIMIT 1"
 	}
-	return cmp.Or(advice(reason, values), "; exclude such values with WHERE or CASE")
+	return cmp.Or(advice(e, reason, values), "; exclude such values with WHERE or CASE")
 }
 
 // mayRaise is false for an expression that has a value for every row whose values fit their operations.

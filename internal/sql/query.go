@@ -122,6 +122,7 @@ type Query struct {
 	Settings   Settings // of a persistent query
 
 	statement    syntax.Span
+	selectsStar  bool     // the outermost SELECT has a *
 	raises       bool     // a division by zero and the like are errors, and not NULL with a warning
 	keyNames     []string // of the values that follow the columns in the rows of a view that changes
 	options      Options
@@ -156,6 +157,8 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 	q.options.Follow = q.Persistent || o.Follow && s.Kind != syntax.CreatePlainView
 	q.options.NullOnError = isNullOnError(s, o.NullOnError)
 	q.raises = !q.options.NullOnError
+	q.selectsStar = s.Query.Select != nil &&
+		slices.ContainsFunc(s.Query.Select.Items, func(item syntax.Item) bool { return item.Expr.Kind == syntax.Star })
 	b := binderOf(s)
 	b.now = o.Now.UnixMilli()
 	b.querySpan = s.Query.Span

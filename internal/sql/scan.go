@@ -21,6 +21,7 @@ type scan struct {
 	topic   string
 	columns map[string]*column // the columns named so far, so that a name always gives the same column
 	sampled int                // how many of them come from a sample, and not from the statement
+	lists   bool               // the query only shows the sampled fields; see noteListing
 
 	// The bounds that push has derived from the conditions, to fetch less.
 	partitionConds          []*expr

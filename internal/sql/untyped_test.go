@@ -39,6 +39,7 @@ func TestUntypedValuesCountAsTheyAreMeant(t *testing.T) {
 			`SELECT count(*) FILTER (WHERE v = 5), count(*) FILTER (WHERE v NOT IN (5, 6)) FROM t`,
 			`3 2`,
 		},
+		{`[9,"10","8"]`, `SELECT greatest(v[1], v[2]), least(v[1], v[3]), least(v[2], v[3]) FROM t`, `10 8 "10"`},
 		{`"x" "5" 5 "6"`, `SELECT count(*) FROM t WHERE v NOT IN (` + longList + `5)`, `2`},
 		{`"x" "5"`, `SELECT count(*) FROM t WHERE v NOT IN (` + longList + `NULL)`, `0`},
 		{
@@ -133,6 +134,8 @@ func withRecord(r *kgo.Record) topics {
 	return topics{"t": append(valuesOfV("1")["t"], r)}
 }
 
+const byTwoRules = "different order as numbers and as text"
+
 // problemCases has the cases of each reason in problem.go, and of each kind of bad record in decode.go.
 func problemCases() map[string][]problemCase {
 	const (
@@ -147,6 +150,11 @@ func problemCases() map[string][]problemCase {
 			{data: valuesOfV(`"x"`), query: `SELECT v + 1 AS a FROM t`, message: `v + 1 (text "x", bigint 1)`},
 			{data: valuesOfV(`5`), query: `SELECT e FROM t, unnest(t.v) e`, message: `(bigint 5)`},
 			{data: valuesOfV(`1.5`), query: `SELECT bit_or(v) AS a FROM t`, message: `bit_or(v) (double 1.5)`},
+			{
+				data:    valuesOfV(`3`),
+				query:   `SELECT substr('abc', v / 2 + 1) AS a FROM t`,
+				message: `double 2.5); / keeps the fraction of a field without a type, so write div(a, b)`,
+			},
 		},
 		"errCast": {{data: valuesOfV(`"x"`), query: `SELECT v::int AS a FROM t`, message: `v::int (text "x")`}},
 		"errNoNumber": {
@@ -200,6 +208,17 @@ func problemCases() map[string][]problemCase {
 				message: mixed,
 			},
 			{data: valuesOfV(`true "true"`), query: `SELECT DISTINCT v FROM t`, message: mixed},
+		},
+		"errNumberText": {
+			{data: valuesOfV(`100 "250.50"`), query: `SELECT v FROM t WHERE v > '50'`, message: byTwoRules},
+			{data: valuesOfV(`"250.50" 100`), query: `SELECT '50' <= v AS a FROM t`, message: byTwoRules},
+			{
+				data:    valuesOfV(`{"price":10,"cost":9} {"price":"10","cost":"9"}`),
+				query:   `SELECT count(*) AS a FROM t WHERE t.v.price > t.v.cost`,
+				message: byTwoRules,
+			},
+			{data: valuesOfV(`100 "60"`), query: `SELECT v FROM t WHERE v > '50'`, harmless: "both rules agree"},
+			{data: valuesOfV(`100 "250"`), query: `SELECT v FROM t WHERE v::text > '50'`, harmless: "it is cast"},
 		},
 		"errSeconds": {{data: valuesOfV(`1793527200`), query: windows, harmless: "only earlier plans have it"}},
 		"errTextOrder": {{
@@ -319,8 +338,6 @@ func TestAViewRecoversWhenItsKeysHaveOneKindAgain(t *testing.T) {
 func TestAQueryOrdersByOneRule(t *testing.T) {
 	const first = `(SELECT x FROM unnest(v) x ORDER BY x LIMIT 1)`
 	for _, c := range []struct{ values, query, want string }{
-		{`100 "250.50"`, `SELECT v FROM t WHERE v > '50'`, ""},
-		{`"250.50" 100`, `SELECT v FROM t WHERE '50' <= v`, ""},
 		{`100 "60"`, `SELECT count(*) FROM t WHERE v > '50'`, "2"},
 		{`"100" "60"`, `SELECT count(*) FROM t WHERE v > '50'`, "1"},
 		{`5 "2026-11-01"`, `SELECT count(DISTINCT v) FROM t`, "2"},
@@ -331,6 +348,43 @@ func TestAQueryOrdersByOneRule(t *testing.T) {
 		if c.want == "" && !strings.Contains(textOfGap(err), "mixed kinds") ||
 			c.want != "" && (err != nil || got.String() != c.want) {
 			t.Errorf("%s over %s: got %v, %v", c.query, c.values, got, err)
+		}
+	}
+}
+
+func TestALiveQueryThatRetractsOrdersByOneRule(t *testing.T) {
+	_, err := setup{follow: true, history: 2}.run(t, valuesOfV(`100 "250.50"`), `SELECT count(*) FROM t WHERE v > '50'`)
+	if !strings.Contains(textOfGap(err), byTwoRules) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestASubqueryMatchesANumberWithItsText(t *testing.T) {
+	const (
+		mixed    = `5 "5" 6 "x"`
+		versions = `"7" "1.10" "1.1"`
+		from     = ` FROM t y WHERE y.v = x.v)`
+	)
+	for _, c := range []struct{ values, query, want string }{
+		{mixed, `SELECT count(*) FROM t WHERE _offset + 5 IN (SELECT v FROM t)`, "2"},
+		{mixed, `SELECT count(*) FROM t WHERE v IN (SELECT v FROM t)`, "4"},
+		{mixed, `SELECT count(*) FROM t WHERE v NOT IN (SELECT v FROM t WHERE _offset < 2)`, "2"},
+		{mixed, `SELECT count(*) FROM t x WHERE EXISTS (SELECT 1` + from, "4"},
+		{mixed, `SELECT sum((SELECT count(*)` + from + `) FROM t x`, "6"},
+		{`5 "5" 6`, `SELECT sum((SELECT count(*) FROM t y WHERE y._offset + 4 < x.v)) FROM t x`, "4"},
+		{`5 "5"`, `SELECT sum((SELECT y._offset FROM t y WHERE y._offset < x.v ORDER BY 1 DESC LIMIT 1)) FROM t x`, "2"},
+		{`5 "5"`, `SELECT DISTINCT c FROM t x, LATERAL (SELECT x.v AS c FROM t y WHERE y._offset < x.v) q`, ""},
+		{versions, `SELECT count(*) FROM t WHERE v IN (SELECT v FROM t WHERE _offset < 2)`, "2"},
+		{`5 "5.0"`, `SELECT count(*) FROM t WHERE v IN (SELECT v FROM t)`, ""},
+		{mixed, `SELECT count(*) FROM t WHERE v IN (SELECT v FROM t GROUP BY v HAVING count(*) > 1)`, ""},
+	} {
+		for _, s := range setups {
+			got, err := s.run(t, valuesOfV(c.values), c.query)
+			if c.want == "" && !strings.Contains(textOfGap(err), "mixed kinds") ||
+				c.want != "" && (err != nil || got.String() != c.want) {
+				t.Errorf("%s over %s: got %v, %v", c.query, c.values, got, err)
+				break
+			}
 		}
 	}
 }

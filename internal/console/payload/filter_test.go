@@ -63,13 +63,17 @@ func TestConditions(t *testing.T) {
 			"value.none=null", "value.city>5 OR berlin", "city=Berlin", "value.n IN (1, 1234)", "_offset=5",
 			"_timestamp > now() - interval '1 minute'", "upper(value.city) LIKE 'B%'", "value~berlin",
 			"value.n / 4 > 308", "value.price * value.n = 12957", "value.total * 0.1 = 1.05",
+			"value.price > '10'", "value.price::text < '9'",
 		},
 		no: {
 			"berlin paris", "header.source!=web", "value.id=9007199254740992", "value.total<9", "value.city=berlin",
 			"value.gone=1", "value.zip=1234", `value.zip="1234"`, `value.n="01234"`, "value.city=5", "value.n=x",
 			"value.ok=t", "value.city>5 AND paris", "value.city~B_rlin", "value.id=1e999999999", `value.n="1234.4"`,
 		},
-		unknown: {"value.city>5", "NOT value.city>5", "value.n / 0 = 1", "value.city"},
+		unknown: {
+			"value.city>5", "NOT value.city>5", "value.n / 0 = 1", "value.city", "value.price > '9'",
+			"value.zip > value.price",
+		},
 	} {
 		for _, text := range filters {
 			if got := outcome(mustParse(t, text), r); got != want {

@@ -90,8 +90,10 @@ func (p Param) Convert(v value.Value) (value.Value, bool) {
 		return v, true
 	case p == Integer:
 		n, ok := value.Cast(v, value.Bigint)
-		order, _ := value.Compare(n, v)
-		return n, ok && v.IsNumber() && order == 0
+		if order, _ := value.Compare(n, v); !ok || !v.IsNumber() || order != 0 {
+			return v, false // the error shows the argument as it was
+		}
+		return n, true
 	case p == Moment:
 		return value.Cast(v, value.Timestamp)
 	case p == Array:

@@ -113,3 +113,23 @@ func TestSampledTypesChangeNoValue(t *testing.T) {
 		}
 	}
 }
+
+func TestAStarOfSampledFieldsPassesARecordThatIsNoObject(t *testing.T) {
+	t.Parallel()
+	u := newUser(t, ottlatest.NewCluster(t).Bootstrap())
+	u.createTopic("t", 1)
+	u.write("t", "a", `{"n":1}`, "b", "plain text")
+	for query, want := range map[string]string{
+		"SELECT * FROM t": "1\nNULL",
+		"SELECT _key, * FROM t ORDER BY _offset DESC LIMIT 1": "b|NULL",
+		"SELECT n FROM t":             "error 22000",
+		"SELECT * FROM t WHERE n > 0": "error 22000",
+		"SELECT * FROM t ORDER BY n":  "error 22000",
+		"SELECT DISTINCT * FROM t":    "error 22000",
+	} {
+		got := u.queryWith(t.Context(), sql.Options{Session: sql.Session{Typed: true}}, query)
+		if !strings.HasPrefix(got, want) {
+			t.Errorf("%s: got %s, want %s", query, got, want)
+		}
+	}
+}
