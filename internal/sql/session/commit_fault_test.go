@@ -87,8 +87,8 @@ func TestACommitNoticesATruncateWhileItWaits(t *testing.T) {
 	other := newUser(t, cluster.Bootstrap())
 	other.create("CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (1, 1)")
 	var commits atomic.Bool
-	// A commit lists the topic's offsets to wait for open transactions.
-	u := newUser(t, cluster.Bootstrap(), beforeRequest(kmsg.ListOffsets, func() error {
+	// The wait begins with the requests for a producer and for the claim of the table.
+	u := newUser(t, cluster.Bootstrap(), beforeRequest(kmsg.InitProducerID, func() error {
 		if commits.Swap(false) {
 			other.expect("Emptied table t; its topic keeps the records.", "TRUNCATE t")
 		}
