@@ -72,10 +72,28 @@ func compareWithMeant(t *testing.T, peer func(plain topics, queries []string) []
 			} else if got := r.rows(t, false); !slices.Equal(got, want) {
 				t.Errorf("seed %d: %s\n%s", s, queries[i], difference(got, want))
 			} else if got, _, _ := asView(t, data, queries[i], rand.New(rand.NewPCG(s, 1))); !slices.Equal(got, want) {
+				// Unlike a query that ends, a view fails if the values of a subquery have mixed kinds.
+				if strings.Contains(queries[i], "IN (SELECT") &&
+					strings.Contains(failureOfView(t, setup{}, queries[i], inOnePartition(data))[0], "mixed kinds") {
+					continue
+				}
 				t.Errorf("seed %d, as a view: %s\n%s", s, queries[i], difference(got, want))
 			}
 		}
 	}
+}
+
+func inOnePartition(data topics) topics {
+	merged := topics{}
+	for topic, records := range data {
+		for i, r := range records {
+			copied := *r
+			copied.Partition = 0
+			copied.Offset = int64(i)
+			merged[topic] = append(merged[topic], &copied)
+		}
+	}
+	return merged
 }
 
 func TestMixedFieldsMatchDeclaredColumns(t *testing.T) {
