@@ -9,6 +9,8 @@ import json
 import sys
 import time
 import urllib.request
+from collections.abc import Callable, Iterator
+from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from confluent_kafka.schema_registry import SchemaRegistryClient, avro, protobuf
@@ -22,14 +24,15 @@ latest = {"auto.register.schemas": False, "use.latest.version": True}
 compact = json.JSONEncoder(separators=(",", ":")).encode
 
 
-def message_class():
+def message_class() -> Callable[[], object]:
     """Returns the class that protoc would generate for the topic's schema."""
     with urllib.request.urlopen(f"{url}/subjects/{topic}-value/versions/latest?format=serialized") as response:
         file = descriptor_pool.Default().AddSerializedFile(base64.b64decode(json.load(response)["schema"]))
-    return message_factory.GetMessageClass(file.message_types_by_name["R"])
+    message: Callable[[], object] = message_factory.GetMessageClass(file.message_types_by_name["R"])
+    return message
 
 
-def encoder():
+def encoder() -> Callable[[bytes], bytes | str]:
     """Returns a function from a line to a record's value."""
     if fmt == "avro":
         serialize = avro.AvroSerializer(SchemaRegistryClient({"url": url}), conf=latest)
@@ -41,7 +44,7 @@ def encoder():
     return (lambda line: compact(json.loads(line))) if fmt == "json" else (lambda line: line[:-1])
 
 
-def decoder():
+def decoder() -> Callable[[bytes], Any]:
     """Returns a function from a record's value to a dictionary."""
     if fmt == "avro":
         deserialize = avro.AvroDeserializer(SchemaRegistryClient({"url": url}))
@@ -53,7 +56,7 @@ def decoder():
     return json.loads
 
 
-def produce():
+def produce() -> None:
     producer = Producer({**config, "enable.idempotence": True, "queue.buffering.max.messages": 0})
     encode = encoder()
     for line in sys.stdin.buffer:
@@ -61,7 +64,7 @@ def produce():
     producer.flush()
 
 
-def values():
+def values() -> Iterator[bytes]:
     consumer = Consumer({**config, "group.id": "unused", "enable.auto.commit": False})
     partitions = consumer.list_topics(topic).topics[topic].partitions
     consumer.assign([TopicPartition(topic, p, OFFSET_BEGINNING) for p in partitions])
@@ -73,7 +76,7 @@ def values():
             yield message.value()
 
 
-def consume():
+def consume() -> None:
     write = sys.stdout.buffer.write
     if fmt == "text":
         for value in values():
@@ -90,7 +93,10 @@ def consume():
 
 
 start = time.process_time_ns()
-produce() if job == "produce" else consume()
+if job == "produce":
+    produce()
+else:
+    consume()
 sys.stdout.flush()
 with open(report, "w") as out:
     json.dump({"CPU": time.process_time_ns() - start}, out)

@@ -25,7 +25,7 @@ const (
 func (s *Scratch) NewTable() *Table { return &Table{share: s.budget.NewShare()} }
 
 // view returns b as a string without a copy, for a hashTable, which keeps no reference to its arguments.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) } //nolint:gosec // see above
 
 func cutNumber(data string) (number int, rest string) {
 	return int(binary.LittleEndian.Uint32([]byte(data[:numberSize]))), data[numberSize:]
