@@ -81,7 +81,13 @@ func (in *input) checkRecords(d *decoder) (err error) {
 	broken := map[*kgo.Record]bool{}
 	for _, bad := range d.noted {
 		row += slices.Index(d.records[row:], bad.Record) // both are in the order of the batch
-		if !in.run.problems.raises || !d.failsAt(bad.kind) || !in.passesGuards(d.batch[row].Value) {
+		if !in.run.problems.raises || !d.failsAt(bad.kind) {
+			continue
+		}
+		if !in.passesGuards(d.batch[row].Value) {
+			if in.run.task == nil { // the user has excluded the record, and needs no warning; a view still counts it
+				d.bad[bad.kind].count--
+			}
 			continue
 		}
 		// If the topic has the changes of a view, all its records are misread, so that is no loss to accept.
@@ -133,7 +139,11 @@ func (b badRecord) describe(topic string) string {
 	if b.kind == viewChange {
 		return describeViewChanges(topic)
 	}
-	return b.describeFault(topic) + "; exclude it by a condition on _offset, _partition or _value"
+	text := b.describeFault(topic) + "; exclude it by a condition on _offset, _partition or _value"
+	if b.kind == notObject {
+		text += ", such as _value IS JSON OBJECT"
+	}
+	return text
 }
 
 func (b badRecord) describeFault(topic string) string {

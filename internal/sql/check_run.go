@@ -206,6 +206,8 @@ func (k *checker) judge(key int) {
 	state.failing = values != nil
 	if state.failing {
 		k.problems.report(k.keys[key], errMixedKinds, isKeptApart, values...)
+	} else if k.problems.mixes != nil {
+		k.problems.mixes.count(1, true, nil)
 	}
 	k.problems.countRow(1, !state.failing)
 }

@@ -67,6 +67,8 @@ type problems struct {
 	ofCondition bool // the expression is a Condition, and not part of a query
 	raising
 	failing *failingRows // nil unless an error counts only until its row is retracted
+	// mixes counts the errors of mixed kinds for a view with null_on_error, which has no other errors. It may be nil.
+	mixes *failingRows
 	callLimits
 	builtBytes int64 // of the large values that functions have returned for the current fetch
 }
@@ -107,6 +109,10 @@ type problem struct {
 // report notes that e could not use the values, and returns NULL.
 func (p *problems) report(e *expr, reason error, outcome string, values ...value.Value) value.Value {
 	if p == nil {
+		return value.Value{}
+	}
+	if p.checked && (outcome == isOrdered || outcome == isKeptApart) {
+		p.raiseMix(e, reason, values)
 		return value.Value{}
 	}
 	if p.isError(e, reason, outcome) {

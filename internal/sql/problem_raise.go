@@ -54,9 +54,12 @@ func (p *problems) stoppedBy(cause error) error {
 	if !p.persistent {
 		return cause
 	}
-	return errcode.Errorf(errcode.FailingRow,
-		"%s: %w. The query cannot pass that row: drop it, and create it again; for NULL instead, %s",
-		FailingRowCause, cause, nullOnErrorAdvice)
+	advice := "; for NULL instead, " + nullOnErrorAdvice
+	if isMix(cause) {
+		advice = ""
+	}
+	return errcode.Errorf(errcode.FailingRow, "%s: %w. The query cannot pass that row: drop it, and create it again%s",
+		FailingRowCause, cause, advice)
 }
 
 // isError reports whether a problem raises an error.
@@ -112,6 +115,32 @@ func (p *problems) raise(e *expr, reason error, values []value.Value) {
 		}
 		p.cause = syntax.CodedErrorf(code, p.source, e.span, "%s%s. For NULL and a warning instead, %s",
 			p.describe(e, reason, values), avoidanceHint(e, reason, values), nullOnErrorAdvice)
+	}
+}
+
+// A mixError is the error of a persistent query for values such as 7 and "900", which raiseMix describes.
+type mixError struct{ error }
+
+func isMix(err error) bool { return errors.As(err, new(mixError)) }
+
+// raiseMix is raise for values of different kinds that a step must order or tell apart. Neither value is the wrong one,
+// so null_on_error has nothing to replace with NULL, and the error stays.
+func (p *problems) raiseMix(e *expr, reason error, values []value.Value) {
+	text := p.describe(e, reason, values) + avoidanceHint(e, reason, values)
+	var cause error = mixError{errors.New(text)}
+	if !p.persistent {
+		cause = syntax.CodedErrorf(codeOf(reason), p.source, e.span, "%s", text)
+	}
+	switch {
+	case p.raises:
+		p.raised++
+		if p.cause == nil || p.failing != nil {
+			p.cause = cause
+		}
+	case p.mixes != nil:
+		p.mixes.count(1, false, cause)
+	default:
+		p.fail(p.stoppedBy(cause))
 	}
 }
 

@@ -83,6 +83,8 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 	// A view counts the rows with errors and goes on, because a later change may correct them. An INSERT stops.
 	if p.raises && !o.StopsAtError {
 		t.run.problems.failing = &t.failing
+	} else if !o.StopsAtError {
+		t.run.problems.mixes = &t.failing
 	}
 
 	// Build the operators of each output. Their scans and exchanges register themselves through readTopic and

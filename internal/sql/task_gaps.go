@@ -138,6 +138,23 @@ func (t *task) Lost(cause string) {
 // FailingRowCause starts the error of a persistent query that has a row with an error.
 const FailingRowCause = "a row has an error"
 
+// remedyForRow says how a view with a failing row can recover. Only an input with a key can retract the row.
+func (t *task) remedyForRow() string {
+	hasKey := func(s *scan) bool { return s.upserts || s.table != nil }
+	remedy := "Correct or delete the row, or create the view again"
+	switch {
+	case !t.plan.hasScan(hasKey):
+		remedy = "An input without a key keeps its rows, so create the view again with a query that avoids the error"
+	case t.plan.hasScan(func(s *scan) bool { return !hasKey(s) }):
+		remedy = "Correct or delete the row if its input has a key, or create the view again"
+	}
+	// The cause is not saved, so after a restart it may have been a mix, for which the option is no remedy.
+	if t.failing.cause == nil || isMix(t.failing.cause) {
+		return remedy
+	}
+	return remedy + "; for NULL instead, create it WITH (" + nullOnErrorOption + " = true)"
+}
+
 // firstGap returns why the task's results are incomplete, or nil. Lost input is not included, because Lost reports it
 // through its own callback.
 func (t *task) firstGap() error {
@@ -151,9 +168,8 @@ func (t *task) firstGap() error {
 		return gap
 	}
 	if t.failing.errors > 0 {
-		return errcode.Errorf(errcode.FailingRow, "%s, most recently: %s. Correct or delete the row, or create the "+
-			"view again; for NULL instead, create it WITH (%s = true)",
-			FailingRowCause, t.failing.last, nullOnErrorOption)
+		return errcode.Errorf(errcode.FailingRow, "%s, most recently: %s. %s",
+			FailingRowCause, t.failing.last, t.remedyForRow())
 	}
 	// The function is set if the task has the step that notices several rows with the same key, of which the view can
 	// show only one.

@@ -1,6 +1,7 @@
 package sql_test
 
 import (
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -313,12 +314,57 @@ func TestNoKindOfProblemLeavesAWrongResult(t *testing.T) {
 			if kind == "viewChange" { // a query needs allow_stale instead
 				continue
 			}
-			r := setup{lenient: true}.must(t, c.data, c.query)
+			r, lenientErr := setup{lenient: true}.run(t, c.data, c.query)
 			failure := failureOfView(t, setup{lenient: true}, c.query, c.data)[0]
+			// Values of mixed kinds have no order with null_on_error either, so their error must not offer it.
+			if kind == "errMixedKinds" || lenientErr != nil {
+				isMix := kind == "errMixedKinds" || kind == "errIncomparable" || kind == "errNumberText"
+				if !isMix || lenientErr == nil || strings.Contains(textOfGap(err)+failure, "null_on_error") ||
+					failure == "" && kind != "errNumberText" { // a view has NULL for that comparison
+					t.Errorf("%s with null_on_error: %s\nhas the error %v and the failure %q",
+						kind, c.query, lenientErr, failure)
+				}
+				continue
+			}
 			if c.harmless == "" && len(r.warnings) == 0 || failure != "" {
 				t.Errorf("%s with null_on_error: %s\nhas the warnings %q and the failure %q",
 					kind, c.query, r.warnings, failure)
 			}
+		}
+	}
+}
+
+func TestNullOnErrorGivesNoMaximumOfMixedKinds(t *testing.T) {
+	data := valuesOfV(`5 "900" 7`)
+	for _, query := range []string{`SELECT max(v) AS a FROM t`, `SELECT v FROM t ORDER BY v DESC LIMIT 1`} {
+		if _, err := (setup{lenient: true}).run(t, data, query); err == nil {
+			t.Errorf("%s has no error", query)
+		}
+	}
+	setup{lenient: true}.must(t, data, `SELECT max(v::numeric) AS a FROM t`)
+}
+
+func TestAViewOfATopicDoesNotAskToCorrectARow(t *testing.T) {
+	got := failureOfView(t, setup{}, `SELECT sum(v) AS a FROM t`, valuesOfV(`1 "n/a"`))[0]
+	if !strings.Contains(got, "create the view again") || strings.Contains(got, "delete") {
+		t.Errorf("the failure is %q", got)
+	}
+}
+
+func TestIsJSONExcludesBrokenRecords(t *testing.T) {
+	data := topics{"t": keyedTopic(`1|{"a":1}`, `2|{"a":2`, `3|[1]`, `4|7`)}
+	for query, want := range map[string]string{
+		`SELECT sum(a) FROM t WHERE _value IS JSON OBJECT`:              "[1]",
+		`SELECT sum(a) FROM t WHERE _offset NOT IN (1, 2, 3)`:           "[1]",
+		`SELECT _offset FROM t WHERE _value IS NOT JSON`:                "[1]",
+		`SELECT _offset FROM t WHERE _value IS JSON ARRAY`:              "[2]",
+		`SELECT _offset FROM t WHERE _value IS JSON SCALAR`:             "[3]",
+		`SELECT count(*) FROM t WHERE _value IS JSON VALUE`:             "[3]",
+		`SELECT (NULL IS JSON) IS NULL AND '"a"'::jsonb IS JSON SCALAR`: "[true]",
+	} {
+		r := setup{}.must(t, data, query)
+		if got := fmt.Sprint(r.rows(t, false)); got != want || len(r.warnings) > 0 {
+			t.Errorf("%s: got %s and the warnings %q, want %s", query, got, r.warnings, want)
 		}
 	}
 }

@@ -54,6 +54,15 @@ def with_adbc(url: str) -> None:
         print(cursor.fetchall())
 
 
+def write_with_pandas(url: str) -> None:
+    """By default, to_sql also writes the frame's index, and creates an index on that column."""
+    engine = sa.create_engine(url.replace("postgres://", "postgresql+psycopg://"))
+    pd.DataFrame({"a": [1, 2]}).to_sql("written_frame", engine)
+    print(pd.read_sql_table("written_frame", engine).sort_values("index").to_dict("records"))
+    with engine.begin() as conn:
+        conn.execute(sa.text("DROP TABLE written_frame"))
+
+
 if __name__ == "__main__":
-    for read in (with_pandas, with_polars, with_adbc):
+    for read in (with_pandas, with_polars, with_adbc, write_with_pandas):
         read(sys.argv[1])

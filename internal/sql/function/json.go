@@ -95,6 +95,17 @@ const OfJSON = "json "
 
 const sampleDocument = `'{"a": [1, 2]}'::jsonb`
 
+// isJSON returns a predicate such as IS JSON SCALAR, which is true for the valid JSON of some types of jsonb_typeof.
+func isJSON(kind string, types ...string) Signature {
+	return Signature{
+		Name: "is json " + kind, Params: params{Text}, Returns: "boolean",
+		Run: func(a []value.Value) (value.Value, error) {
+			document, ok := value.ParseJSONB(a[0].S)
+			return value.Bool(ok && slices.Contains(types, typeName(document))), nil
+		},
+	}
+}
+
 func jsonFunctions() []Signature {
 	const sample = sampleDocument
 	pair := params{JSON, Any}
@@ -102,6 +113,10 @@ func jsonFunctions() []Signature {
 		{Name: ".", Params: params{Any, Text}, Run: member(false)}, // by an unquoted name
 		{Name: `."`, Params: params{Any, Text}, Run: member(true)},
 		{Name: "::json", Params: params{Any}, Returns: "json", Run: castToJSON},
+		isJSON("value", "object", "array", "string", "number", "boolean", "null"),
+		isJSON("scalar", "string", "number", "boolean", "null"),
+		isJSON("object", "object"),
+		isJSON("array", "array"),
 		{
 			Name: "->", Params: pair, Returns: likeDocument, New: asJSONB.indexedChild(false),
 			Doc: "A member, or an element from 0 or from the end", Example: sample + "->'a'", Result: "[1,2]",

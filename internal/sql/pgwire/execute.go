@@ -218,6 +218,10 @@ func writeName(kind syntax.StatementKind) string {
 		return "ALTER VIEW"
 	case syntax.TakeOver, syntax.AcceptLoss:
 		return "ALTER MATERIALIZED VIEW"
+	case syntax.CreateIndex:
+		return "CREATE INDEX"
+	case syntax.DropIndex:
+		return "DROP INDEX"
 	case syntax.Truncate:
 		return "TRUNCATE TABLE"
 	case syntax.Refresh:

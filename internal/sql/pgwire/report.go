@@ -30,6 +30,9 @@ func (c *conn) fail(err error) {
 	}
 	response := errorResponse(errorSeverity, err)
 	if c.tx.status != idle {
+		if c.tx.status != failed {
+			c.tx.failure = response.Message
+		}
 		c.tx.status = failed
 	} else {
 		definitions := c.writes.Definitions()

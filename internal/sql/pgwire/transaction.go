@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -27,6 +28,8 @@ const (
 
 type transaction struct {
 	status byte
+	// failure is the message of the error that has made the status failed.
+	failure string
 	// implicitBlock means that a Query message has several commands.
 	implicitBlock bool
 	// endsNext means that the running command is the last of an implicit transaction.
@@ -178,7 +181,7 @@ func (c *conn) finish(command syntax.Command) (tag string, err error) {
 	if commit {
 		err = c.commitRows()
 	} else {
-		err = c.writes.Rollback()
+		err = c.withFailure(c.writes.Rollback())
 	}
 	c.endTransaction(commit && err == nil)
 	if err != nil {
@@ -195,6 +198,15 @@ func (c *conn) finish(command syntax.Command) (tag string, err error) {
 		return "COMMIT", err
 	}
 	return "ROLLBACK", err
+}
+
+// withFailure adds the error that has failed the transaction to the error of its rollback, if there are both. A driver
+// rolls back after an error, and then shows only the second one.
+func (c *conn) withFailure(ofRollback error) error {
+	if ofRollback == nil || c.tx.status != failed {
+		return ofRollback
+	}
+	return fmt.Errorf("%s; the rollback after that error is incomplete: %w", c.tx.failure, ofRollback)
 }
 
 func (c *conn) addSavepoint(name string) error {
@@ -221,7 +233,7 @@ func (c *conn) findSavepoint(name string) (int, error) {
 func (c *conn) rollbackTo(at int) error {
 	s := c.tx.savepoints[at]
 	if err := c.writes.RollbackTo(s.rows); err != nil {
-		return err
+		return c.withFailure(err)
 	}
 	c.releaseSavepoints(at + 1)
 	c.settings.restore(s.settings)

@@ -74,3 +74,26 @@ func TestACommitFailsAfterAConcurrentChangeOfItsRows(t *testing.T) {
 	}
 	f.expectRows(0)
 }
+
+func TestAnIndexHasNoEffectAndARollbackHidesNoError(t *testing.T) {
+	conn := connect(t, urlOf(newFixture(t, pgwire.Config{}).server)).PgConn()
+	responsesTo(t, conn, `BEGIN; CREATE TABLE t (id int PRIMARY KEY, index bigint)`)
+	for _, c := range [][2]string{
+		{`CREATE INDEX ix_t_index ON t (index)`, "CREATE INDEX"},
+		{`CREATE INDEX IF NOT EXISTS i ON public.t USING btree (index DESC NULLS LAST, ID)`, "CREATE INDEX"},
+		{`CREATE UNIQUE INDEX ON t (id)`, "CREATE INDEX"},
+		{`DROP INDEX IF EXISTS public.i`, "DROP INDEX"},
+		{`SAVEPOINT s; CREATE UNIQUE INDEX ON t (index)`, "SAVEPOINT 0A000"},
+		{`ROLLBACK TO s; CREATE INDEX ON absent (a)`, "ROLLBACK 42P01"},
+		{`ROLLBACK TO s; CREATE INDEX ON t (typo)`, "ROLLBACK 42703"},
+		{`SELECT 1`, "25P02"},
+	} {
+		if got := responsesTo(t, conn, c[0]); got != c[1] {
+			t.Errorf("%s: got %s, want %s", c[0], got, c[1])
+		}
+	}
+	err := conn.Exec(t.Context(), "ROLLBACK").Close()
+	if err == nil || !strings.Contains(err.Error(), `"typo"`) || !strings.Contains(err.Error(), "cannot roll back") {
+		t.Errorf("the rollback has the error %v", err)
+	}
+}

@@ -113,12 +113,20 @@ func (c *call) explainUnknownName(ctx context.Context, err error) error {
 	return err
 }
 
+// errViewTopic is the error of a user who may not create the topic of a materialized view.
+func errViewTopic(topic string) error {
+	return sqlstate.Errorf(sqlstate.InsufficientPrivilege, "permission denied: a materialized view needs Create and "+
+		"Delete on its topic %s, and its owner also needs Write on it", topic)
+}
+
 // checkTopics checks that the user could read the inputs and write the output without a runner.
-func (c *call) checkTopics(ctx context.Context, inputs []string, output string) error {
+func (c *call) checkTopics(ctx context.Context, inputs []string, output string, isView bool) error {
 	for i, topic := range append([]string{output}, inputs...) {
 		switch a, err := c.access(ctx, topic); {
 		case err != nil:
 			return err
+		case i == 0 && !a.write && isView:
+			return errViewTopic(topic)
 		case i == 0 && !a.write:
 			return sqlstate.Errorf(sqlstate.InsufficientPrivilege,
 				"permission denied: the query writes the topic %s, so you need Write on it", topic)

@@ -57,6 +57,11 @@ func TestQueryFailsWithoutReadOnTheCatalog(t *testing.T) {
 	acl := kadm.NewACLs().Topics(catalog.Topic).ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpDescribe)
 	command.must(command.admin.CreateACLs(t.Context(), acl.Allow("User:ANONYMOUS")))
 	check("with only Describe", "1\n2", true)
+	for _, change := range []string{
+		`UPDATE t SET n = 0`, `DELETE FROM T`, `INSERT INTO t VALUES (1, 0)`, `INSERT INTO t (id, n) VALUES (1, 0)`,
+	} {
+		command.expect("error 42501: permission denied: t ", change)
+	}
 
 	command.must(command.admin.CreateACLs(t.Context(), acl.Deny("User:ANONYMOUS")))
 	wait.Until(command.t, "the loss of Describe", func() bool {
@@ -65,4 +70,23 @@ func TestQueryFailsWithoutReadOnTheCatalog(t *testing.T) {
 	check("without Describe", "1\n2", true)
 	command.expect("3", "SELECT sum(n) FROM events")
 	command.expect("error 42501: cannot tell whether latest is a declared table", "SELECT count(*) FROM latest")
+}
+
+func TestCreatingAViewNamesTheMissingRight(t *testing.T) {
+	cluster := ottlatest.NewCluster(t,
+		ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+		ottlatest.Property("allow.everyone.if.no.acl.found", "true"),
+	)
+	u := newUser(t, cluster.Bootstrap())
+	u.createTopic("t", 1)
+	u.createTopic("probe", 1)
+	// Create on the cluster would allow any topic.
+	acl := kadm.NewACLs().Clusters().Topics("hidden", catalog.ReportTopic, "probe").Operations(kadm.OpAll)
+	u.must(u.admin.CreateACLs(t.Context(), acl.ResourcePatternType(kadm.ACLPatternLiteral).Deny("User:ANONYMOUS")))
+	wait.Until(t, "the ACLs", func() bool { return strings.HasPrefix(u.query("SELECT 1 FROM probe"), "error") })
+	const query = " AS SELECT count(*) AS n FROM t"
+	u.expect("error 42501: permission denied: a materialized view needs Create and Delete on its topic hidden",
+		"CREATE MATERIALIZED VIEW hidden"+query)
+	u.expect("error 42501: permission denied: creating views, persistent queries and tables needs All on the topics",
+		"CREATE MATERIALIZED VIEW v"+query)
 }

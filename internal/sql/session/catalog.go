@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql/catalog"
 )
 
@@ -85,8 +86,9 @@ func (c *call) prepareCatalog(ctx context.Context) (created bool, _ error) {
 		created, err = catalog.Prepare(ctx, c.client, c.Connect, waiting)
 	}
 	if errors.Is(err, kerr.TopicAuthorizationFailed) {
-		return false, fmt.Errorf("%w; the first statement also needs Create on the topics that start with %s",
-			errNotAdministrator, catalog.Topic)
+		return false, sqlstate.Errorf(sqlstate.InsufficientPrivilege, "permission denied: creating views, persistent "+
+			"queries and tables needs All on the topics and groups with the prefix %s, which includes %s",
+			catalog.Topic, catalog.ReportTopic)
 	}
 	return created || !reports.exists, err
 }

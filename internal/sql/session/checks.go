@@ -30,6 +30,8 @@ type checks struct {
 	catalogLoss string
 	samples     map[string]topicSample
 	targets     map[targetName]*target
+	// plainTargets has the topics that have passed checkNotHidden.
+	plainTargets map[string]bool
 }
 
 // targetName is what a statement writes. Two tables of one topic can differ in their format.
@@ -91,14 +93,15 @@ func (c *call) newChecks(ctx context.Context) (*checks, error) {
 		return nil, err
 	}
 	return &checks{
-		made:        time.Now(),
-		topics:      topics,
-		tables:      tables,
-		dropped:     c.dropped,
-		inserted:    c.inserted,
-		catalogLoss: c.catalogLoss,
-		samples:     map[string]topicSample{},
-		targets:     map[targetName]*target{},
+		made:         time.Now(),
+		topics:       topics,
+		tables:       tables,
+		dropped:      c.dropped,
+		inserted:     c.inserted,
+		catalogLoss:  c.catalogLoss,
+		samples:      map[string]topicSample{},
+		targets:      map[targetName]*target{},
+		plainTargets: map[string]bool{},
 	}, nil
 }
 
@@ -116,7 +119,7 @@ func (c *call) targetOf(ctx context.Context, s syntax.Statement, q *sql.Query) (
 	if to = c.tx.checks.targets[name]; to != nil {
 		return to, nil
 	}
-	if err := c.checkInsert(ctx, s, q); err != nil {
+	if err := c.checkInsert(s, q); err != nil {
 		return nil, err
 	}
 	to = new(target)

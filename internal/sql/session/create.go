@@ -133,7 +133,8 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 	if other, found := find(entries, e.Name); found {
 		return exists(s, other)
 	}
-	if err := cmp.Or(checkTarget(s, e, entries), c.checkTopics(ctx, e.Inputs, q.Target)); err != nil {
+	err = cmp.Or(checkTarget(s, e, entries), c.checkTopics(ctx, e.Inputs, q.Target, e.Kind == catalog.View))
+	if err != nil {
 		return "", err
 	}
 	if e.Kind == catalog.Insert {
@@ -222,6 +223,8 @@ func (c *call) createView(ctx context.Context, s syntax.Statement, e catalog.Ent
 	id, err := c.createTopic(ctx, e.Name, e.Settings.Partitions, cmp.Or(e.Settings.ReplicationFactor, -1), configs)
 	if errors.Is(err, kerr.TopicAlreadyExists) {
 		return c.topicIsTaken(ctx, s, e.Name)
+	} else if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return fmt.Errorf("%w: %w", errViewTopic(e.Name), err)
 	} else if err != nil {
 		return err
 	}

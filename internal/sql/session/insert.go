@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -63,14 +64,41 @@ func nothingChanged(kind syntax.StatementKind, err error) error {
 	return fmt.Errorf("%w\nNo rows were changed", err)
 }
 
-// checkInsert rejects an INSERT into a topic that belongs to a view or to the catalog.
-func (c *call) checkInsert(ctx context.Context, s syntax.Statement, q *sql.Query) error {
-	// Without the definition, the rows would go to the topic, whatever keys the table has.
-	if hidden, _ := c.hidesTables(ctx); hidden && c.observer().inputStates(ctx, time.Time{}).byName[q.Target].Keyed {
+// checkNotHidden rejects a change of a table with a key by a user who may not read its definition. The planner would
+// see a plain topic, and an INSERT would ignore the keys that the table has.
+func (c *call) checkNotHidden(ctx context.Context, name syntax.Name) error {
+	if hidden, err := c.hidesTables(ctx); !hidden {
+		return err
+	}
+	topics := c.tx.checks.topics
+	at := slices.Index(topics, name.Text)
+	if at < 0 && !name.Quoted {
+		at = slices.IndexFunc(topics, func(topic string) bool { return strings.EqualFold(topic, name.Text) })
+	}
+	if at < 0 || c.tx.checks.plainTargets[topics[at]] {
+		return nil // the planner reports an unknown name
+	}
+	topic := topics[at]
+	states := c.observer().inputStates(ctx, time.Time{})
+	if states.byName[topic].Keyed {
 		return sqlstate.Errorf(sqlstate.InsufficientPrivilege,
 			"permission denied: %s is a table with a key, and its definition needs Read on the topic %s",
-			q.Target, catalog.Topic)
+			topic, catalog.Topic)
 	}
+	if states.err != nil && !c.options.AllowStale { // see possible_tables.go
+		if allowed, _ := c.access(ctx, topic); allowed.read && c.mayBeTable(ctx, topic) {
+			return sqlstate.Errorf(sqlstate.InsufficientPrivilege,
+				"permission denied: %s may be a table with a key, whose definition needs Read on the topic %s\n"+
+					"To write it as a plain topic, use `ottla sql --allow-stale`, or SET ottla.allow_stale = on.",
+				topic, catalog.Topic)
+		}
+	}
+	c.tx.checks.plainTargets[topic] = true
+	return nil
+}
+
+// checkInsert rejects an INSERT into a topic that belongs to a view or to the catalog.
+func (c *call) checkInsert(s syntax.Statement, q *sql.Query) error {
 	isView := slices.ContainsFunc(c.tx.checks.tables, func(t sql.Table) bool { return t.View && t.Name == q.Target })
 	return checkNotOfView(s, q.Target, isView)
 }

@@ -220,6 +220,9 @@ func (c *call) acceptLoss(ctx context.Context, s syntax.Statement) (string, erro
 	case !hasLoss && q.InputLoss != nil:
 		return "", syntax.CodedErrorf(sqlstate.ObjectNotInPrerequisiteState, s.Source, s.Name.Span,
 			"the loss is in an input of %s: %v", e.Name, q.lateError())
+	case !hasLoss && q.State == catalog.Failed:
+		return "", syntax.CodedErrorf(sqlstate.ObjectNotInPrerequisiteState, s.Source, s.Name.Span,
+			"%s has no dropped rows to accept, and stays failed: %s", e.Name, q.LastError)
 	case !hasLoss:
 		return fmt.Sprintf("The %s %s has no dropped rows to accept.", noun(e.Kind), e.Name), nil
 	}
@@ -228,7 +231,11 @@ func (c *call) acceptLoss(ctx context.Context, s syntax.Statement) (string, erro
 	if err := c.writeAcceptedLoss(ctx, e); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Accepted the loss of the rows that %s has dropped so far.", e.Name), nil
+	done := fmt.Sprintf("Accepted the loss of the rows that %s has dropped so far.", e.Name)
+	if q.State == catalog.Failed {
+		done += " It stays failed, for a cause that cannot be accepted: " + q.LastError
+	}
+	return done, nil
 }
 
 // forgetAcceptedLoss removes the acceptance of an entry that is being dropped.

@@ -88,6 +88,14 @@ func TestReadsFailAfterABrokenRecordUntilTheLossIsAccepted(t *testing.T) {
 
 			u.write("t", "no number", `{"id":2,"n`)
 			u.await("error: offset 3", "SELECT n FROM v")
+
+			if declaration == "" { // the error of a row is no loss
+				u.write("t", "3", `{"id":3,"n":"n/a"}`)
+				u.await("error: invalid number", "SELECT n FROM v")
+				if got := u.query("ALTER MATERIALIZED VIEW v ACCEPT LOSS"); !strings.Contains(got, "stays failed") {
+					t.Errorf("ACCEPT LOSS of a failed view: %s", got)
+				}
+			}
 		})
 	}
 }

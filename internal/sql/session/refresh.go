@@ -86,7 +86,7 @@ func (c *call) rebuild(ctx context.Context, old catalog.Entry, entries []catalog
 	// Everything that can be checked comes before the old view is dropped.
 	s, e, err := c.replan(ctx, old)
 	if err == nil {
-		err = c.checkTopics(ctx, e.Inputs, e.Name)
+		err = c.checkTopics(ctx, e.Inputs, e.Name, true)
 	}
 	if err != nil {
 		return old, fmt.Errorf("cannot rebuild %s: %w", old.Name, err)

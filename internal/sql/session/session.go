@@ -248,6 +248,10 @@ func (c *call) run(ctx context.Context, statement syntax.Statement, open Opener)
 		result.Done, err = c.takeOver(ctx, statement)
 	case syntax.AcceptLoss:
 		result.Done, err = c.acceptLoss(ctx, statement)
+	case syntax.CreateIndex:
+		result.Done, err = c.createIndex(ctx, statement)
+	case syntax.DropIndex:
+		result.Done = indexHasNoEffect
 	case syntax.Truncate:
 		result.Done, err = c.truncate(ctx, statement)
 	case syntax.Refresh:

@@ -87,27 +87,33 @@ func (c *call) showTables(ctx context.Context, open Opener) error {
 	return writeRows(open, []string{"name", "kind", "topic", "format", "definition"}, rows)
 }
 
-// describe lists the columns that a query would find.
-func (c *call) describe(ctx context.Context, s syntax.Statement, open Opener) error {
+// namedTable returns the columns that a query would find under the name in a statement, and the key.
+func (c *call) namedTable(ctx context.Context, s syntax.Statement) (t sql.Table, key []string, err error) {
 	all, err := c.relations(ctx)
 	if err != nil {
-		return err
+		return t, nil, err
 	}
 	name, err := sql.Named(s, slices.Sorted(maps.Keys(all)), tablesOf(all), c.options.Warn)
 	if err != nil {
-		return err
+		return t, nil, err
 	}
 	e := all[name]
-	t := e.Table
+	t = e.Table
 	if e.Kind == plainTopic {
 		t.Columns, err = sql.DescribeTopic(ctx, name, c.options)
 	} else {
 		t, err = c.currentTable(ctx, e)
 	}
 	if err != nil {
-		return err
+		return t, nil, err
 	}
-	key, err := keyOf(e, t)
+	key, err = keyOf(e, t)
+	return t, key, err
+}
+
+// describe lists the columns that a query would find.
+func (c *call) describe(ctx context.Context, s syntax.Statement, open Opener) error {
+	t, key, err := c.namedTable(ctx, s)
 	if err != nil {
 		return err
 	}

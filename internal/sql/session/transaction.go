@@ -95,7 +95,10 @@ func (t *Transaction) begin(ctx context.Context, s syntax.Statement, o sql.Optio
 	}
 	c.tx = t
 	if ChangesRows(s, o) {
-		if err := c.useChecks(ctx); err != nil {
+		if err = c.useChecks(ctx); err == nil {
+			err = c.checkNotHidden(ctx, s.Name)
+		}
+		if err != nil {
 			c.end()
 			return nil, err
 		}

@@ -24,6 +24,14 @@ func (p *parser) definition(s *Statement) bool {
 		p.drop(s, DropTable)
 	case p.accept("drop", "query"):
 		p.drop(s, DropQuery)
+	case p.accept("create", "index"):
+		p.createIndex(s)
+	case p.accept("create", "unique", "index"):
+		s.Unique = true
+		p.createIndex(s)
+	case p.accept("drop", "index"):
+		p.accept("concurrently")
+		p.drop(s, DropIndex)
 	case p.accept("alter", "view"), p.accept("alter", "table"): // PostgreSQL renames a view with either
 		p.rename(s)
 	case p.accept("alter", "query"), p.accept("alter", "materialized", "view"):
@@ -55,6 +63,36 @@ func (p *parser) plainView(s *Statement) {
 	}
 	if p.params > 0 {
 		p.failUnsupported(s.Name.Span, "parameters are not supported in CREATE VIEW")
+	}
+}
+
+// createIndex skips the name, the method and the order of an index, because no index is built.
+func (p *parser) createIndex(s *Statement) {
+	s.Kind = CreateIndex
+	p.accept("concurrently")
+	p.accept("if", "not", "exists")
+	if !p.is("on") {
+		p.label()
+	}
+	p.expect("on")
+	p.accept("only")
+	s.Name = p.topic()
+	if p.accept("using") {
+		p.label()
+	}
+	p.expect("(")
+	s.Columns = list(p, func() Name {
+		if p.is("(") || p.ahead(1).key == "(" {
+			p.unsupported("an index on an expression")
+		}
+		name := p.label()
+		_ = p.accept("asc") || p.accept("desc")
+		_ = p.accept("nulls", "first") || p.accept("nulls", "last")
+		return name
+	})
+	p.expect(")")
+	if p.is("where") {
+		p.unsupported("a partial index")
 	}
 }
 
@@ -147,8 +185,6 @@ func (p *parser) rejectOtherStatements() {
 		hint += "; " + catalogHint
 	case p.is("create", "schema"):
 		hint = "all tables and views are in the schema " + PublicSchema
-	case p.is("create", "index"), p.is("create", "unique", "index"):
-		hint = "the key of a table or materialized view has an index already, and no other column can have one"
 	case t.key == "grant", t.key == "revoke":
 		hint = "the ACLs of topics decide who may read and write; see `ottla acl --help`"
 	}

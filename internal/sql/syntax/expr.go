@@ -125,7 +125,7 @@ func (p *parser) negateIf(negated bool, e *Expr) *Expr {
 	return e
 }
 
-// isTest reads IS [NOT] NULL, TRUE, FALSE or DISTINCT FROM after the operand e.
+// isTest reads IS [NOT] NULL, TRUE, FALSE, JSON or DISTINCT FROM after the operand e.
 func (p *parser) isTest(start int, e *Expr) *Expr {
 	p.next()
 	negated := p.accept("not")
@@ -136,8 +136,16 @@ func (p *parser) isTest(start int, e *Expr) *Expr {
 	case p.accept("distinct"):
 		p.expect("from")
 		e = p.operator(start, "is distinct", e, p.binary(precIs+1))
+	case p.accept("json"):
+		kind := "value"
+		if p.is("value") || p.is("object") || p.is("array") || p.is("scalar") {
+			kind = p.next().key
+		}
+		text := Type{Name: Name{Span: e.Span, Text: "text"}} // json and jsonb are tested by their text
+		e = &Expr{Span: e.Span, Kind: Cast, Name: text.Name, Type: &text, Args: []*Expr{e}}
+		e = p.operator(start, "is json "+kind, e)
 	default:
-		p.unexpected("NULL, TRUE, FALSE or DISTINCT FROM")
+		p.unexpected("NULL, TRUE, FALSE, JSON or DISTINCT FROM")
 	}
 	return p.negateIf(negated, e)
 }

@@ -43,7 +43,7 @@ var faults = []struct{ text, word, message string }{
 	{"CREATE TABLE t (a int PRIMARY KEY, PRIMARY KEY (a))", "PRIMARY", "only one PRIMARY KEY"},
 	{"DROP VIEW v, w", ",", "DROP of several names is not supported"},
 	{"CREATE SCHEMA IF NOT EXISTS s", "CREATE", "in the schema public"},
-	{"CREATE UNIQUE INDEX ON v (a)", "CREATE", "CREATE UNIQUE INDEX ON is not supported"},
+	{"CREATE UNIQUE INDEX ON v (a) WHERE a > 0", "WHERE", "a partial index is not supported"},
 	{"COMMENT ON VIEW v IS ''", "COMMENT", "COMMENT ON VIEW is not supported"},
 	{"CREATE TABLE t (a int NOT NULL DEFAULT 1)", "DEFAULT", "DEFAULT is not supported"},
 	{"CREATE TABLE t (a int, CONSTRAINT c CHECK (a > 0))", "CHECK", "CHECK is not supported"},

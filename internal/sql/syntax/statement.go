@@ -24,11 +24,13 @@ const (
 	Describe        // Name
 	CreatePlainView // Name, Columns, Replace and Query; CreateView and DropView are for materialized views
 	DropPlainView
-	RenameView // Name and NewName
-	Truncate   // Name
-	Refresh    // Name
-	TakeOver   // Name, of a materialized view or a persistent query
-	AcceptLoss // as for TakeOver
+	RenameView  // Name and NewName
+	Truncate    // Name
+	Refresh     // Name
+	TakeOver    // Name, of a materialized view or a persistent query
+	AcceptLoss  // as for TakeOver
+	CreateIndex // on the table Name, with Columns and Unique
+	DropIndex
 )
 
 // Lists reports whether a statement of this kind has rows without a query, and changes nothing.
@@ -53,6 +55,7 @@ type Statement struct {
 	NewName      Name
 	Cascade      bool
 	Replace      bool // OR REPLACE
+	Unique       bool
 	Conflict     *Conflict
 
 	optionsAt int // where the WITH of a view is, or would be

@@ -25,12 +25,12 @@ func TestSQL1GivesTheSameResults(t *testing.T) {
 		var out bytes.Buffer
 		host := newHost()
 		host.Args = args
-		// The changelog's upgrade step for a division of fields without a type.
-		query := strings.NewReplacer("total / 50", "div(total, 50)", "total / 30", "div(total, 30)").
-			Replace(args[len(args)-1])
+		// The changelog's upgrade steps for a division of fields without a type, and for an order of mixed kinds.
+		query := strings.NewReplacer("total / 50", "div(total, 50)", "total / 30", "div(total, 30)",
+			"ORDER BY n NULLS FIRST", "ORDER BY n::numeric NULLS FIRST").Replace(args[len(args)-1])
 		host.Args[len(args)-1] = query
 		// These were NULL, and are errors now. The topic odd has mixed kinds, and a record that is no JSON.
-		failing := []string{"1 / 0", "'x'::integer", "unnest(o.tags)", "ORDER BY n NULLS FIRST"}
+		failing := []string{"1 / 0", "'x'::integer", "unnest(o.tags)", "n::numeric NULLS FIRST"}
 		if slices.ContainsFunc(failing, func(part string) bool { return strings.Contains(query, part) }) {
 			host.Args = append(host.Args, "--null-on-error")
 		}
@@ -42,10 +42,12 @@ func TestSQL1GivesTheSameResults(t *testing.T) {
 		return out.String()
 	})
 	// A decimal literal is a numeric, as in PostgreSQL. The released program took it for a double, and so rounded
-	// 2.5 down. It also did not compare the text "20" with a number.
+	// 2.5 down. It also did not compare the text "20" with a number, and sorted it before all numbers.
+	const fraction = `{"n":1.5,"compared":false,"converted":false}` + "\n"
 	corrected := strings.NewReplacer(
 		`"round":2,`, `"round":3,`,
-		`"n":"20","compared":null`, `"n":"20","compared":true`,
+		`{"n":"20","compared":null,"converted":true}`+"\n"+fraction,
+		fraction+`{"n":"20","compared":true,"converted":true}`+"\n",
 		`{"a":12,"b":2,`, `{"a":12,"b":3,`,
 		`\"half\":\"double\"`, `\"half\":\"numeric~16\"`,
 	)
