@@ -30,6 +30,14 @@ func effectOf(s syntax.Statement, live bool) effect {
 			title: "Create the table",
 			text:  "This declares the columns of a topic for all queries.",
 		},
+		syntax.CreateIndex: {
+			title: "Create an index on",
+			text:  "This changes nothing, because lookups by a table's key need no declared index.",
+		},
+		syntax.DropIndex: {
+			title: "Drop the index",
+			text:  "This changes nothing, because declared indexes are not stored.",
+		},
 		syntax.Insert: {
 			title: "Insert into",
 			text:  "This writes the query's rows to the topic in one transaction, which must end within 45 seconds.",
