@@ -22,6 +22,10 @@ import (
 // olddisk_clients_test.go, the invariants in olddisk_check_test.go, and the operator in olddisk_remedy_test.go.
 
 // TestOldDisks checks invariants S24 to S27.
+//
+// Seed 337 fails in about one run of five. After a power failure of all nodes, the node with the old disk takes writes
+// before the sound replica is up. That replica then sets its tail aside, and a transaction whose marker was in the tail
+// stays open, which blocks read_committed consumers.
 func TestOldDisks(t *testing.T) {
 	n := 60
 	if suite.Race || !suite.Full() {
