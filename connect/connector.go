@@ -19,6 +19,9 @@ type Connector struct {
 	// PluginDefaults replaces the defaults of these properties in the connector's converters and
 	// transforms, including the worker's converters. A value that is configured takes precedence.
 	PluginDefaults map[string]string
+	// Converter, if set, returns the class of the converter for keys, values and headers, in place of the worker's
+	// converters, or "" for the worker's. A converter that the config names takes precedence.
+	Converter func(cfg Config) string
 	// ConsumerDefaults replaces the defaults of a sink's consumer, such as isolation.level. The
 	// worker's consumer.* and the connector's consumer.override.* take precedence.
 	ConsumerDefaults map[string]string

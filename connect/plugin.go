@@ -31,6 +31,9 @@ type Plugin[T any] struct {
 	Aliases []string // other full names, such as former ones
 	Doc     string   // in Markdown
 	Config  ConfigDef
+	// EarlierDefaults keep the connectors that used a transform or their own converter before a default changed as
+	// they are. The worker adds the plugin's prefix to each property.
+	EarlierDefaults []EarlierDefault
 	// New returns an instance. It must not block or contact another system, because validation
 	// calls it too. The properties in env.Config have their prefix removed.
 	New func(env Env) (T, error)

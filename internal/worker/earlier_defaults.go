@@ -12,15 +12,14 @@ import (
 )
 
 // A new default must not stop or change a connector that exists at an upgrade, such as one whose database has no TLS.
-// Each config is therefore stored with the version of its plugin's defaults. A config with a lower version, such as one
-// that a Java worker has stored, gets the plugin's connect.EarlierDefault properties.
+// Each config is therefore stored with the version of its plugins' defaults. A config with a lower version, such as one
+// that a Java worker has stored, gets the plugins' connect.EarlierDefault properties.
 //
 // They apply from the moment that a worker reads such a config, and the worker then stores them, so that the user sees
 // them. A worker of the previous release takes them for properties that the user has set.
 
 func (rt *runtime) earlierDefaults(config map[string]string) []connect.EarlierDefault {
-	class, _ := spec.FindConnector(rt.cfg.Plugins.Connectors, config["connector.class"]) // an unknown class has none
-	return class.EarlierDefaults
+	return spec.EarlierDefaults(rt.cfg.Plugins, config)
 }
 
 // storedConfig returns a config with what is stored beside it.
@@ -34,7 +33,7 @@ func (rt *runtime) storedConfig(config map[string]string, signature string) stor
 
 // missingDefaults returns the earlier defaults that a connector needs, and that its stored config lacks.
 func (rt *runtime) missingDefaults(c store.Connector) map[string]string {
-	candidates := slices.DeleteFunc(slices.Clone(rt.earlierDefaults(c.Config)), func(d connect.EarlierDefault) bool {
+	candidates := slices.DeleteFunc(rt.earlierDefaults(c.Config), func(d connect.EarlierDefault) bool {
 		_, isStated := c.Config[d.Property]
 		return isStated || d.Version <= c.DefaultsVersion
 	})

@@ -178,13 +178,16 @@ func instance[T any](
 	return Instance[T]{plugin, property, s.parse(prefix, def, props)}
 }
 
-// converter returns the connector's converter, or else the worker's. As in Kafka Connect, their
-// properties are never merged: the config that names the class supplies all of them.
+// converter returns the converter that the config names, or else that of the connector's class, or else the worker's.
+// As in Kafka Connect, their properties are never merged: the config that names the class supplies all of them.
 func (s *Spec) converter(
 	plugins connect.Plugins, property string, worker map[string]string,
 ) Instance[connect.Converter] {
 	class := s.Common.String(property)
 	props := s.Common.WithPrefix(property + ".")
+	if class == "" && s.Connector.Converter != nil {
+		class = s.Connector.Converter(s.Config)
+	}
 	if class != "" {
 		return instance(s, plugins.Converters, property, class, property+".", props)
 	}
