@@ -3,6 +3,7 @@ package directory
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -13,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/configdef"
+	"ottla.dev/ottla/connect/internal/fileformat"
 	"ottla.dev/ottla/internal/text/java"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -37,8 +39,8 @@ type settings struct {
 	index, count            int // of the task
 	text                    textfile.Options
 
-	open    func(in input) (reader, error)
-	headers func(f *file, e entry) []connect.Header
+	open    func(in fileformat.Input) (fileformat.Reader, error)
+	headers func(f *file, e fileformat.Entry) []connect.Header
 	remedy  map[textfile.Remedy]string
 	// restarts is set if Java's connector ignores its own offsets, which have no checksum.
 	restarts bool
@@ -143,28 +145,6 @@ func commonDef(spool bool) connect.ConfigDef {
 	}...)
 }
 
-func charsetProperty(name string) connect.Property {
-	return connect.Property{
-		Name: name,
-		Doc: "The encoding, such as `windows-1251`. The default is UTF-8. " +
-			"A byte-order mark of UTF-8 or UTF-16 takes precedence.",
-		Check: func(value string) error {
-			if strings.EqualFold(value, textfile.Binary) {
-				return errors.New("the files must be text")
-			}
-			_, err := textfile.NewLines(nil, textfile.Options{Encoding: encodingName(value)})
-			return err
-		},
-	}
-}
-
-func encodingName(charset string) string {
-	if strings.EqualFold(charset, "US-ASCII") || strings.EqualFold(charset, "ASCII") {
-		return "utf-8"
-	}
-	return charset
-}
-
 // commonSettings parses the properties of commonDef. charset is the name of that property.
 func commonSettings(c connect.Config, charset string) (*settings, error) {
 	s := &settings{
@@ -179,8 +159,10 @@ func commonSettings(c connect.Config, charset string) (*settings, error) {
 		poll:      c.Millis("empty.poll.wait.ms"),
 		index:     int(c.Int("task.index")),
 		count:     int(c.Int("task.count")),
-		text:      textfile.Options{Encoding: encodingName(c.String(charset)), MaxRecord: int(c.Int("max.line.bytes"))},
-		remedy:    map[textfile.Remedy]string{textfile.SetEncoding: charset},
+		text: textfile.Options{
+			Encoding: fileformat.EncodingName(c.String(charset)), MaxRecord: int(c.Int("max.line.bytes")),
+		},
+		remedy: map[textfile.Remedy]string{textfile.SetEncoding: charset},
 	}
 	if s.policy == move || s.policy == moveByDate {
 		if s.finished = c.String("finished.path"); s.finished == "" {
@@ -232,107 +214,22 @@ func (s *settings) resolve(host connect.Host) error {
 	return nil
 }
 
-func ownDef() connect.ConfigDef {
-	return slices.Concat(commonDef(false), grouped("Records", []connect.Property{
-		{
-			Name: "format", Default: "auto", Values: []string{"auto", "csv", "jsonl", "json", "lines"},
-			Doc: "The format of the files. `auto` chooses by the extension: `.csv` and `.tsv`, `.jsonl` and `.ndjson`, or `.json`.",
-		},
-		charsetProperty("file.charset"),
-		{
-			Name: "key.fields",
-			Type: connect.PropertyList,
-			Doc:  "The column or top-level member whose value is the key. Several form a struct or an object. Without any, the key is null.",
-		},
-	}...), grouped("CSV", slices.Concat([]connect.Property{
-		{
-			Name: "csv.delimiter",
-			Doc:  "One character, `tab` or `space`. By default a comma, semicolon, tab or vertical bar is detected.",
-		},
-		{Name: "csv.columns", Type: connect.PropertyList, Doc: "The column names of files that have no header."},
-		{
-			Name:  "csv.first.line",
-			Type:  connect.PropertyInt,
-			Check: connect.AtLeast(1),
-			Doc: "The number of the line with the header, or with `csv.columns` of the first row. " +
-				"By default titles above the header are detected.",
-		},
-		{
-			Name: "csv.column.types",
-			Type: connect.PropertyList,
-			Doc: "Types by column, such as `id:int64,price:decimal(2),day:date`. Other columns are strings. " +
-				"The types are `int8` to `int64`, `float32`, `float64`, `decimal(SCALE)`, `boolean`, `date`, " +
-				"`time` and `timestamp`.",
-		},
-		{Name: "csv.null.values", Type: connect.PropertyList, Doc: "The cells that mean null, such as `NULL,n/a`."},
-		{
-			Name:   "csv.decimal.mark",
-			Values: []string{"point", "comma"},
-			Doc:    "Allows numbers with this decimal mark and with thousands separators, such as `1.234,5` for `comma`.",
-		},
-		{
-			Name:    "csv.spaces",
-			Default: "auto",
-			Values:  []string{"auto", "keep", "trim"},
-			Doc:     "The spaces around unquoted cells. `auto` trims them if the header has a space at every delimiter.",
-		},
-	}, timeDef("", "Java date patterns, such as `dd.MM.yyyy`, that are tried in order before ISO 8601."))...))
-}
-
-func timeDef(formats, doc string) connect.ConfigDef {
-	return connect.ConfigDef{
-		{Name: "parser.timestamp.date.formats", Type: connect.PropertyList, Default: formats, Doc: doc},
-		{
-			Name:    "parser.timestamp.timezone",
-			Default: "UTC",
-			Doc:     "The time zone of timestamps that name none, such as `Europe/Paris`.",
-		},
-	}
-}
+func ownDef() connect.ConfigDef { return slices.Concat(commonDef(false), fileformat.Def()) }
 
 func ownSettings(c connect.Config) (*settings, error) {
 	s, err := commonSettings(c, "file.charset")
 	if err != nil {
 		return nil, err
 	}
-	table, err := newTableFormat(c)
-	if err != nil {
+	if s.open, err = fileformat.New(c); err != nil {
 		return nil, err
 	}
-	format := c.String("format")
-	keys := c.List("key.fields")
-	if format == "lines" && len(keys) > 0 {
-		return nil, invalid("key.fields", "must not be set with format=lines, because lines have no fields")
-	}
-	s.remedy[textfile.SetSeparator] = "csv.delimiter"
-	s.remedy[textfile.SetHeaderLine] = "csv.first.line"
-	s.remedy[textfile.SetSpaces] = "csv.spaces"
-	s.remedy[textfile.SetDecimalMark] = "csv.decimal.mark"
-	s.remedy[textfile.SetColumnType] = "csv.column.types, csv.null.values or csv.decimal.mark"
-	s.open = func(in input) (reader, error) {
-		kind := format
-		if kind == "auto" {
-			kind = map[string]string{
-				".csv": "csv", ".tsv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl", ".json": "json",
-			}[in.extension]
-		}
-		switch kind {
-		case "csv":
-			return table.open(in)
-		case "jsonl":
-			return newJSONLines(in, keys)
-		case "json":
-			return newJSONValues(in, keys)
-		case "lines":
-			return newLines(in)
-		}
-		return nil, fmt.Errorf("unknown format for the extension %q: set the property format", in.extension)
-	}
+	maps.Copy(s.remedy, fileformat.Remedies())
 	text := &connect.Schema{Type: connect.TypeString}
 	number := &connect.Schema{Type: connect.TypeInt64}
-	s.headers = func(f *file, e entry) []connect.Header {
+	s.headers = func(f *file, e fileformat.Entry) []connect.Header {
 		return []connect.Header{
-			{Name: "file.name", Schema: text, Value: f.name}, {Name: "file.offset", Schema: number, Value: e.number},
+			{Name: "file.name", Schema: text, Value: f.name}, {Name: "file.offset", Schema: number, Value: e.Number},
 		}
 	}
 	return s, nil

@@ -2,8 +2,8 @@
 // for CSV, JSON and lines in whatever form they were saved, and three that accept the configs of
 // the SpoolDir connectors and produce their records.
 //
-// All four share one task. It scans the directory (scan.go), reads each file through a reader for
-// its format (file.go), commits, and only then moves or deletes the file (move.go). An offset counts
+// All four share one task. It scans the directory (scan.go), reads each file (file.go) through a
+// reader of package fileformat, commits, and only then moves or deletes the file (move.go). An offset counts
 // the entries of a file and holds their checksum, so that a repaired or extended file continues
 // where it stopped, and another file of the same name starts from its beginning. The SpoolDir
 // sources claim each file first (marker.go). A task uses one goroutine.
@@ -17,6 +17,7 @@ import (
 	"strconv"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/fileformat"
 )
 
 var (
@@ -45,14 +46,14 @@ func Plugins() connect.Plugins {
 			"SpoolDir JSON source",
 			spoolJSONDoc+"\n"+spoolDoc,
 			spoolTextDef(),
-			spoolText(newSpoolJSON, 0),
+			spoolText(fileformat.NewJSONTexts, 0),
 		),
 		connector(
 			spool+"SpoolDirLineDelimitedSourceConnector",
 			"SpoolDir line source",
 			spoolLinesDoc+"\n"+spoolDoc,
 			spoolTextDef(),
-			spoolText(newLines, 1),
+			spoolText(fileformat.NewLines, 1),
 		),
 	}}
 }

@@ -1,10 +1,7 @@
 package directory
 
 import (
-	"bufio"
 	"cmp"
-	"compress/bzip2"
-	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
@@ -12,10 +9,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/fileformat"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -44,41 +41,17 @@ type offset struct {
 func (o offset) damaged() bool { return o.Failed || o.Skipped > 0 }
 
 // add moves the offset past an entry.
-func (o *offset) add(e entry) {
+func (o *offset) add(e fileformat.Entry) {
 	const prime = 1099511628211
 	sum := (o.Sum ^ 0x200) * prime
-	for _, part := range e.parts {
+	for _, part := range e.Parts {
 		for i := range len(part) {
 			sum = (sum ^ int64(part[i])) * prime
 		}
 		sum = (sum ^ 0x100) * prime
 	}
-	o.Offset = e.number
+	o.Offset = e.Number
 	o.Sum = cmp.Or(sum, 1)
-}
-
-// input is the content of a file.
-type input struct {
-	io.Reader        // decompressed
-	extension string // in lower case, without that of the compression
-	modified  int64  // in nanoseconds
-	options   textfile.Options
-}
-
-// entry is a line, row or JSON value.
-type entry struct {
-	number int64    // increases from 1
-	line   int      // 0 if it is not known
-	parts  []string // its content, until the next entry is read
-	bad    error    // why it is malformed
-}
-
-// A reader reads the entries of a file.
-type reader interface {
-	// next returns the next entry, io.EOF, or an error after which the file cannot be read further.
-	next() (entry, error)
-	// record sets the key and value from the last entry, or reports why that entry is bad.
-	record(r *connect.Record) error
 }
 
 // file is one attempt to read a file.
@@ -181,25 +154,15 @@ func (f *file) unchanged() error {
 }
 
 // start returns a reader at the beginning of the file.
-func (f *file) start() (_ reader, err error) {
+func (f *file) start() (fileformat.Reader, error) {
 	f.position = 0
 	f.at = offset{}
-	buffered := bufio.NewReaderSize(f, 64<<10)
-	name := strings.ToLower(f.name)
-	in := input{Reader: buffered, modified: f.modified, options: f.text}
-	in.options.Warn = f.warnOnce
-	in.extension = filepath.Ext(strings.TrimSuffix(strings.TrimSuffix(name, ".gz"), ".bz2"))
-	magic, _ := buffered.Peek(2) // the next read repeats an error
-	switch extension := filepath.Ext(name); {
-	case string(magic) == "\x1f\x8b":
-		if in.Reader, err = gzip.NewReader(buffered); err != nil {
-			return nil, err
-		}
-	case extension == ".bz2":
-		in.Reader = bzip2.NewReader(buffered)
-	case extension == ".snappy", extension == ".lz4", extension == ".z", extension == ".zst", extension == ".xz":
-		return nil, fmt.Errorf("the compression %s is not supported: use gzip or bzip2", extension)
+	in, err := fileformat.NewInput(f.name, f, f.text)
+	if err != nil {
+		return nil, err
 	}
+	in.Modified = f.modified
+	in.Options.Warn = f.warnOnce
 	return f.open(in)
 }
 
@@ -229,14 +192,14 @@ func (f *file) explain(err error) error {
 
 // resume returns a reader after the stored offset if the file still has the entries up to it, and
 // otherwise one at the beginning.
-func (f *file) resume(ctx context.Context, stored offset) (reader, error) {
+func (f *file) resume(ctx context.Context, stored offset) (fileformat.Reader, error) {
 	r, err := f.start()
 	if err != nil || stored.Offset == 0 || stored.Sum == 0 && (f.restarts || f.mayBeOfFinishedFile()) {
 		return r, err
 	}
 	for err == nil && f.at.Offset < stored.Offset {
-		var e entry
-		if e, err = r.next(); err == nil {
+		var e fileformat.Entry
+		if e, err = r.Next(); err == nil {
 			f.at.add(e)
 			err = ctx.Err()
 		}
@@ -282,15 +245,15 @@ func (f *file) emitAll(ctx context.Context, stored offset) error {
 		f.at = offset{Offset: stored.Offset, Sum: stored.Sum, Skipped: stored.Skipped, Doubtful: stored.Doubtful}
 	}
 	for err == nil && ctx.Err() == nil {
-		var e entry
-		if e, err = r.next(); err != nil {
+		var e fileformat.Entry
+		if e, err = r.Next(); err != nil {
 			break
 		}
 		record := connect.SourceRecord{Record: connect.Record{Topic: f.topic}}
-		if e.bad == nil {
-			e.bad = r.record(&record.Record)
+		if e.Bad == nil {
+			e.Bad = r.Record(&record.Record)
 		}
-		if e.bad != nil {
+		if e.Bad != nil {
 			if err := f.reject(e); err != nil || f.at.Failed {
 				return err
 			}
@@ -321,7 +284,7 @@ func (f *file) emitAll(ctx context.Context, stored offset) error {
 
 // emit passes on the record of an entry. If a transform or a converter rejects it, the file has its only copy, so it
 // counts as skipped like a malformed one.
-func (f *file) emit(ctx context.Context, e entry, record *connect.SourceRecord) error {
+func (f *file) emit(ctx context.Context, e fileformat.Entry, record *connect.SourceRecord) error {
 	before := f.at
 	f.at.add(e)
 	record.Headers = f.headers(f, e)
@@ -342,11 +305,11 @@ func (f *file) emit(ctx context.Context, e entry, record *connect.SourceRecord) 
 	return nil
 }
 
-func (f *file) where(e entry) string {
-	if e.line == 0 {
-		return fmt.Sprintf("%s, value %d", f.name, e.number)
+func (f *file) where(e fileformat.Entry) string {
+	if e.Line == 0 {
+		return fmt.Sprintf("%s, value %d", f.name, e.Number)
 	}
-	return fmt.Sprintf("%s, line %d", f.name, e.line)
+	return fmt.Sprintf("%s, line %d", f.name, e.Line)
 }
 
 // countSkipped stores that the entry at the offset has no record.
@@ -356,11 +319,11 @@ func (f *file) countSkipped() {
 }
 
 // reject skips a bad entry or the rest of the file, or returns the error that fails the task.
-func (f *file) reject(e entry) error {
-	if p, ok := errors.AsType[*textfile.Problem](e.bad); ok && p.Line == e.line { // it would repeat the line
-		e.bad = &textfile.Problem{Text: "the line " + p.Text, Remedy: p.Remedy, TooLong: p.TooLong}
+func (f *file) reject(e fileformat.Entry) error {
+	if p, ok := errors.AsType[*textfile.Problem](e.Bad); ok && p.Line == e.Line { // it would repeat the line
+		e.Bad = &textfile.Problem{Text: "the line " + p.Text, Remedy: p.Remedy, TooLong: p.TooLong}
 	}
-	err := f.task.Reject(f.where(e), f.explain(e.bad))
+	err := f.task.Reject(f.where(e), f.explain(e.Bad))
 	switch {
 	case err == nil:
 		f.at.add(e)

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/configdef"
+	"ottla.dev/ottla/connect/internal/fileformat"
 )
 
 // spoolDef defines the properties that all SpoolDir connectors have.
@@ -38,7 +39,7 @@ func spoolDef() connect.ConfigDef {
 }
 
 func spoolTextDef() connect.ConfigDef {
-	return slices.Concat(spoolDef(), grouped("Records", charsetProperty("file.charset"),
+	return slices.Concat(spoolDef(), grouped("Records", fileformat.CharsetProperty("file.charset"),
 		connect.Property{Name: "timestamp.mode", Ignored: true, Doc: "As in Java, records get the current time."}))
 }
 
@@ -68,7 +69,7 @@ func spoolCSVDef() connect.ConfigDef {
 			Doc:     "The timestamp of a record: `timestamp.field`, the file's modification time, or the current time.",
 		},
 		{Name: "timestamp.field", Doc: "A required Timestamp field of `value.schema`."},
-	}, timeDef("yyyy-MM-dd'T'HH:mm:ss,yyyy-MM-dd' 'HH:mm:ss",
+	}, fileformat.TimeDef("yyyy-MM-dd'T'HH:mm:ss,yyyy-MM-dd' 'HH:mm:ss",
 		"Java date patterns, which are tried in order."))...), grouped("CSV", []connect.Property{
 		configdef.Flag("csv.first.row.as.header", "false",
 			"Whether the first row has the column names. Otherwise the columns are the fields of `value.schema`, in order."),
@@ -93,7 +94,7 @@ func spoolCSVDef() connect.ConfigDef {
 			Values:  []string{"NEITHER", "EMPTY_SEPARATORS", "EMPTY_QUOTES", "BOTH"},
 			Doc:     "Which empty cells are null: unquoted ones, quoted ones, both or neither.",
 		},
-		charsetProperty("csv.file.charset"),
+		fileformat.CharsetProperty("csv.file.charset"),
 		{
 			Name:        "csv.keep.carriage.return",
 			Type:        connect.PropertyBoolean,
@@ -107,13 +108,13 @@ func spoolCSVDef() connect.ConfigDef {
 }
 
 // spoolHeaders returns the function that makes SpoolDir's headers. Its file.offset starts at first.
-func spoolHeaders(first int64) func(*file, entry) []connect.Header {
+func spoolHeaders(first int64) func(*file, fileformat.Entry) []connect.Header {
 	text := &connect.Schema{Type: connect.TypeString}
 	number := &connect.Schema{Type: connect.TypeInt64}
 	timestamp := connect.TimestampSchema()
 	var last *file
 	var headers []connect.Header
-	return func(f *file, e entry) []connect.Header {
+	return func(f *file, e fileformat.Entry) []connect.Header {
 		if f != last {
 			path := filepath.Join(f.input, f.name)
 			name := filepath.Base(path)
@@ -134,7 +135,7 @@ func spoolHeaders(first int64) func(*file, entry) []connect.Header {
 			}
 		}
 		own := slices.Clone(headers)
-		own[5].Value = e.number - 1 + first
+		own[5].Value = e.Number - 1 + first
 		return own
 	}
 }
@@ -149,7 +150,9 @@ func spoolSettings(c connect.Config, charset string) (*settings, error) {
 }
 
 // spoolText returns the parser of the config of the JSON or the line connector.
-func spoolText(open func(input) (reader, error), firstOffset int64) func(connect.Config) (*settings, error) {
+func spoolText(
+	open func(fileformat.Input) (fileformat.Reader, error), firstOffset int64,
+) func(connect.Config) (*settings, error) {
 	return func(c connect.Config) (*settings, error) {
 		s, err := spoolSettings(c, "file.charset")
 		if err == nil {
@@ -171,7 +174,7 @@ func spoolCSVSettings(c connect.Config) (*settings, error) {
 	if d := f.dialect; d.separator == d.quote || d.escape == d.quote || d.escape == d.separator {
 		return nil, invalid("csv.separator.char", "the separator, quote and escape characters must differ")
 	}
-	if f.times, err = newTimes(c); err != nil {
+	if f.times, err = fileformat.NewTimes(c); err != nil {
 		return nil, err
 	}
 	for property, schema := range map[string]**connect.Schema{"key.schema": &f.key, "value.schema": &f.value} {
@@ -217,7 +220,9 @@ type spoolSchema struct {
 }
 
 func (j spoolSchema) schema() *connect.Schema {
-	s := &connect.Schema{Type: typeNamed(j.Type), Name: j.Name, Doc: j.Doc, Optional: j.IsOptional, Version: j.Version}
+	s := &connect.Schema{
+		Type: fileformat.TypeNamed(j.Type), Name: j.Name, Doc: j.Doc, Optional: j.IsOptional, Version: j.Version,
+	}
 	for _, name := range slices.Sorted(maps.Keys(j.Parameters)) {
 		s.Parameters = append(s.Parameters, connect.Parameter{Name: name, Value: fmt.Sprint(j.Parameters[name])})
 	}
@@ -274,7 +279,7 @@ func (j spoolSchema) field() (s *connect.Schema, err error) {
 			return nil, errors.New("the default does not match the type")
 		}
 	default:
-		s.Default, err = parseNumber(s, text)
+		s.Default, err = fileformat.ParseNumber(s, text)
 	}
 	return s, err
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/fileformat"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -17,7 +18,7 @@ import (
 type spoolFormat struct {
 	config           connect.Config
 	dialect          dialect
-	times            times
+	times            fileformat.Times
 	header, generate bool
 	key, value       *connect.Schema // if they are generated: those of the last file
 	stamp            int             // the field with the record's timestamp, or -1
@@ -26,7 +27,7 @@ type spoolFormat struct {
 // spoolRows reads one file.
 type spoolRows struct {
 	*spoolFormat
-	in       input
+	in       fileformat.Input
 	lines    *textfile.Lines
 	line     int   // the number of lines read
 	before   int   // the lines that do not count in an offset
@@ -37,14 +38,14 @@ type spoolRows struct {
 	fileTime time.Time
 }
 
-func (f *spoolFormat) open(in input) (reader, error) {
-	lines, err := textfile.NewLines(in, in.options)
+func (f *spoolFormat) open(in fileformat.Input) (fileformat.Reader, error) {
+	lines, err := textfile.NewLines(in, in.Options)
 	if err != nil {
 		return nil, err
 	}
 	r := &spoolRows{spoolFormat: f, in: in, lines: lines, before: int(f.config.Int("csv.skip.lines"))}
 	if f.config.String("timestamp.mode") == "FILE_TIME" {
-		r.fileTime = time.UnixMilli(in.modified / 1e6)
+		r.fileTime = time.UnixMilli(in.Modified / 1e6)
 	}
 	return r, nil
 }
@@ -68,9 +69,9 @@ func (r *spoolRows) readRow() (first int, _ error) {
 			}
 			first = r.line
 		}
-		if size += len(text); size > r.in.options.MaxRecord {
+		if size += len(text); size > r.in.Options.MaxRecord {
 			return 0, fmt.Errorf("line %d starts a row of more than %d bytes: close its quote, or raise max.line.bytes",
-				first, r.in.options.MaxRecord)
+				first, r.in.Options.MaxRecord)
 		}
 		if r.dialect.scan(&r.row, []rune(string(text))) {
 			return first, nil
@@ -78,7 +79,7 @@ func (r *spoolRows) readRow() (first int, _ error) {
 	}
 }
 
-func (r *spoolRows) next() (entry, error) {
+func (r *spoolRows) Next() (fileformat.Entry, error) {
 	first, err := r.readRow()
 	if err == nil && r.fields == nil {
 		if err = r.start(); err == nil && r.header {
@@ -86,7 +87,7 @@ func (r *spoolRows) next() (entry, error) {
 			first, err = r.readRow()
 		}
 	}
-	return entry{number: int64(r.line - r.before), line: first, parts: r.row.cells}, err
+	return fileformat.Entry{Number: int64(r.line - r.before), Line: first, Parts: r.row.cells}, err
 }
 
 // start matches the columns with the fields, given the first row.
@@ -117,7 +118,7 @@ func (r *spoolRows) start() error {
 	// Without a header, only the first row shows whether the schema leaves out the last columns on purpose.
 	r.columns = max(len(names), len(r.row.cells))
 	if r.hasCellsBeyond(len(names)) {
-		r.in.options.Warn(fmt.Errorf("the first row has %d cells, and value.schema has fields for only the first %d",
+		r.in.Options.Warn(fmt.Errorf("the first row has %d cells, and value.schema has fields for only the first %d",
 			r.columns, len(names)))
 	}
 	for i, f := range r.value.Fields {
@@ -129,7 +130,7 @@ func (r *spoolRows) start() error {
 		if !f.Schema.Optional && f.Schema.Default == nil {
 			return missing
 		}
-		r.in.options.Warn(missing)
+		r.in.Options.Warn(missing)
 	}
 	for _, f := range r.key.Fields {
 		r.keyFrom = append(r.keyFrom, r.value.Index(f.Name))
@@ -143,14 +144,14 @@ func (r *spoolRows) generateSchemas(names []string) {
 	text := &connect.Schema{Type: connect.TypeString, Optional: true}
 	for _, name := range names {
 		if value.Index(name) >= 0 {
-			r.in.options.Warn(fmt.Errorf("duplicate column %.40q: only the last one is used", name))
+			r.in.Options.Warn(fmt.Errorf("duplicate column %.40q: only the last one is used", name))
 		} else {
 			value.Fields = append(value.Fields, connect.Field{Name: name, Schema: text})
 		}
 	}
 	for _, name := range r.config.List("schema.generation.key.fields") {
 		if value.Index(name) < 0 {
-			r.in.options.Warn(fmt.Errorf("missing column %q of schema.generation.key.fields: the key is without it",
+			r.in.Options.Warn(fmt.Errorf("missing column %q of schema.generation.key.fields: the key is without it",
 				name))
 		} else {
 			key.Fields = append(key.Fields, connect.Field{Name: name, Schema: text})
@@ -162,7 +163,7 @@ func (r *spoolRows) generateSchemas(names []string) {
 	}
 }
 
-func (r *spoolRows) record(out *connect.Record) (err error) {
+func (r *spoolRows) Record(out *connect.Record) (err error) {
 	if len(r.row.cells) < len(r.fields) {
 		return fmt.Errorf("too few cells: the row has %d, and there are %d columns", len(r.row.cells), len(r.fields))
 	}
@@ -210,9 +211,9 @@ func (r *spoolRows) cell(s *connect.Schema, text string, null bool) (any, error)
 	case text == "":
 		return nil, errors.New("the cell is empty, but the field is not optional")
 	case s.Type == connect.TypeBoolean:
-		return parseBoolean(strings.TrimSpace(text))
-	case isTemporal(s):
-		return r.times.parse(s, strings.TrimSpace(text))
+		return fileformat.ParseBoolean(strings.TrimSpace(text))
+	case fileformat.IsTemporal(s):
+		return r.times.Parse(s, strings.TrimSpace(text))
 	}
-	return parseNumber(s, strings.TrimSpace(text))
+	return fileformat.ParseNumber(s, strings.TrimSpace(text))
 }

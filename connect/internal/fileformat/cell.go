@@ -1,4 +1,4 @@
-package directory
+package fileformat
 
 import (
 	"cmp"
@@ -14,8 +14,8 @@ import (
 	"ottla.dev/ottla/internal/text/java"
 )
 
-// typeNamed returns the type with a name such as INT32, or 0.
-func typeNamed(name string) connect.Type {
+// TypeNamed returns the type with a name such as INT32, or 0.
+func TypeNamed(name string) connect.Type {
 	for t := connect.TypeInt8; t <= connect.TypeStruct; t++ {
 		if strings.EqualFold(name, t.String()) {
 			return t
@@ -24,13 +24,14 @@ func typeNamed(name string) connect.Type {
 	return 0
 }
 
-func isTemporal(s *connect.Schema) bool {
+// IsTemporal reports whether s is a Date, Time or Timestamp.
+func IsTemporal(s *connect.Schema) bool {
 	return s.Name == connect.DateName || s.Name == connect.TimeName || s.Name == connect.TimestampName
 }
 
-// parseNumber converts text to an integer, float or decimal. It never drops digits of an integer
+// ParseNumber converts text to an integer, float or decimal. It never drops digits of an integer
 // or a decimal.
-func parseNumber(s *connect.Schema, text string) (any, error) {
+func ParseNumber(s *connect.Schema, text string) (any, error) {
 	wrong := func() error { return fmt.Errorf("%.40q is not a valid %s", text, strings.ToLower(s.Type.String())) }
 	switch s.Type {
 	case connect.TypeFloat32:
@@ -63,8 +64,8 @@ func parseNumber(s *connect.Schema, text string) (any, error) {
 	return convert.Integer(s.Type, n), nil
 }
 
-// parseBoolean takes the usual spellings. Java reads all but "true" as false, which is right for some of them.
-func parseBoolean(text string) (any, error) {
+// ParseBoolean takes the usual spellings. Java reads all but "true" as false, which is right for some of them.
+func ParseBoolean(text string) (any, error) {
 	switch strings.ToLower(text) {
 	case "true", "t", "yes", "y", "1":
 		return true, nil
@@ -86,9 +87,9 @@ func parseDecimal(text string, scale int) (_ connect.Decimal, exact bool) {
 	return d.Rescale(scale)
 }
 
-// times parses dates, times and timestamps. It adds ISO 8601 to the formats, and rejects what Java's lenient parser
+// Times parses dates, times and timestamps. It adds ISO 8601 to the formats, and rejects what Java's lenient parser
 // accepts: month 13 or trailing text.
-type times struct {
+type Times struct {
 	formats []dateFormat
 	zone    *time.Location
 }
@@ -98,7 +99,8 @@ type dateFormat struct {
 	local *java.DateFormat // the part before the time zone; nil if the pattern has none
 }
 
-func newTimes(c connect.Config) (t times, err error) {
+// NewTimes reads the properties of TimeDef. Its error is a connect.Problem.
+func NewTimes(c connect.Config) (t Times, err error) {
 	if t.zone, err = time.LoadLocation(c.String("parser.timestamp.timezone")); err != nil {
 		return t, invalid("parser.timestamp.timezone", "%v: use a name such as UTC or Europe/Paris", err)
 	}
@@ -121,7 +123,8 @@ func newTimes(c connect.Config) (t times, err error) {
 	return t, nil
 }
 
-func (t times) parse(s *connect.Schema, text string) (any, error) {
+// Parse converts text to a value of s, which is a Date, Time or Timestamp.
+func (t Times) Parse(s *connect.Schema, text string) (any, error) {
 	at, ok := t.instant(s, text)
 	if !ok {
 		return nil, fmt.Errorf("%.40q is not a valid %s (see parser.timestamp.date.formats)",
@@ -137,7 +140,7 @@ func (t times) parse(s *connect.Schema, text string) (any, error) {
 	return at.UTC(), nil
 }
 
-func (t times) instant(s *connect.Schema, text string) (time.Time, bool) {
+func (t Times) instant(s *connect.Schema, text string) (time.Time, bool) {
 	for _, f := range t.formats {
 		at, err := f.Parse(text, time.Now())
 		at = at.UTC()

@@ -1,4 +1,4 @@
-package directory
+package fileformat
 
 import (
 	"encoding/json"
@@ -16,7 +16,7 @@ type tableFormat struct {
 	options textfile.TableOptions
 	typed   []connect.Field // the declared columns
 	keys    []string
-	times   times
+	times   Times
 
 	// The schemas of the last file. Converters cache their work by a schema's address.
 	value, key *connect.Schema
@@ -67,7 +67,7 @@ func newTableFormat(c connect.Config) (_ *tableFormat, err error) {
 			return nil, invalid("key.fields", "%q is not in csv.columns", name)
 		}
 	}
-	t.times, err = newTimes(c)
+	t.times, err = NewTimes(c)
 	return t, err
 }
 
@@ -85,7 +85,7 @@ func namedSchema(name string) *connect.Schema {
 	if s != nil {
 		return s.AsOptional()
 	}
-	if t := typeNamed(name); t != 0 && t <= connect.TypeString {
+	if t := TypeNamed(name); t != 0 && t <= connect.TypeString {
 		return &connect.Schema{Type: t, Optional: true}
 	}
 	return nil
@@ -95,7 +95,7 @@ func cellType(s *connect.Schema) textfile.Type {
 	switch {
 	case s.Type == connect.TypeBoolean:
 		return textfile.Boolean
-	case s.Type == connect.TypeString, isTemporal(s):
+	case s.Type == connect.TypeString, IsTemporal(s):
 		return textfile.Text
 	}
 	return textfile.Number
@@ -106,31 +106,31 @@ type table struct {
 	*tableFormat
 	rows    *textfile.Table
 	row     textfile.Row
-	last    entry
+	last    Entry
 	keyFrom []int // the columns of the key
 	started bool
 }
 
-func (t *tableFormat) open(in input) (reader, error) {
+func (t *tableFormat) open(in Input) (Reader, error) {
 	options := t.options
-	options.Options = in.options
+	options.Options = in.Options
 	rows, err := textfile.NewTable(in, options)
 	return &table{tableFormat: t, rows: rows}, err
 }
 
-func (t *table) next() (_ entry, err error) {
+func (t *table) Next() (_ Entry, err error) {
 	if t.row, err = t.rows.Next(); err != nil {
-		return entry{}, err
+		return Entry{}, err
 	}
 	if !t.started {
 		if err := t.start(); err != nil {
-			return entry{}, err
+			return Entry{}, err
 		}
 	}
-	t.last = entry{number: t.last.number + 1, line: t.row.Line, parts: t.last.parts[:0], bad: t.row.Err}
+	t.last = Entry{Number: t.last.Number + 1, Line: t.row.Line, Parts: t.last.Parts[:0], Bad: t.row.Err}
 	for i := 0; t.row.Err == nil && i < len(t.value.Fields); i++ {
 		cell, _ := t.row.Verbatim(i)
-		t.last.parts = append(t.last.parts, cell)
+		t.last.Parts = append(t.last.Parts, cell)
 	}
 	return t.last, nil
 }
@@ -170,7 +170,7 @@ func (t *table) start() error {
 	return nil
 }
 
-func (t *table) record(r *connect.Record) error {
+func (t *table) Record(r *connect.Record) error {
 	value := connect.NewStruct(t.value)
 	for i, f := range t.value.Fields {
 		v, err := t.row.Value(i)
@@ -179,14 +179,14 @@ func (t *table) record(r *connect.Record) error {
 		}
 		switch cell := v.(type) {
 		case json.Number:
-			if v, err = parseNumber(f.Schema, string(cell)); err != nil {
+			if v, err = ParseNumber(f.Schema, string(cell)); err != nil {
 				err = fmt.Errorf("%w; change the column's type in csv.column.types", err)
 			}
 		case string:
-			if isTemporal(f.Schema) {
+			if IsTemporal(f.Schema) {
 				v = nil
 				if strings.TrimSpace(cell) != "" {
-					v, err = t.times.parse(f.Schema, strings.TrimSpace(cell))
+					v, err = t.times.Parse(f.Schema, strings.TrimSpace(cell))
 				}
 			}
 		}

@@ -1,4 +1,4 @@
-package directory
+package fileformat
 
 import (
 	"errors"
@@ -13,32 +13,32 @@ import (
 
 // texts reads entries that are one piece of text: lines or JSON values.
 type texts struct {
-	read    func() (entry, error)
+	read    func() (Entry, error)
 	convert func(text string, r *connect.Record) error
-	last    entry
+	last    Entry
 }
 
-func (t *texts) next() (_ entry, err error) {
+func (t *texts) Next() (_ Entry, err error) {
 	t.last, err = t.read()
 	return t.last, err
 }
 
-func (t *texts) record(r *connect.Record) error { return t.convert(t.last.parts[0], r) }
+func (t *texts) Record(r *connect.Record) error { return t.convert(t.last.Parts[0], r) }
 
 // readLines returns a function that reads the next line. One that is too long is a bad entry.
-func readLines(in input, skipBlank bool) (func() (entry, error), error) {
-	lines, err := textfile.NewLines(in, in.options)
+func readLines(in Input, skipBlank bool) (func() (Entry, error), error) {
+	lines, err := textfile.NewLines(in, in.Options)
 	line := 0
 	number := int64(0)
-	return func() (entry, error) {
+	return func() (Entry, error) {
 		for {
 			text, err := lines.Next()
 			if err != nil && !lines.SkipLong() {
-				return entry{}, err
+				return Entry{}, err
 			}
-			e := entry{number: number + 1, line: line + 1, parts: []string{string(text)}, bad: err}
+			e := Entry{Number: number + 1, Line: line + 1, Parts: []string{string(text)}, Bad: err}
 			line++
-			if err != nil || !skipBlank || strings.TrimSpace(e.parts[0]) != "" {
+			if err != nil || !skipBlank || strings.TrimSpace(e.Parts[0]) != "" {
 				number++
 				return e, nil
 			}
@@ -46,16 +46,16 @@ func readLines(in input, skipBlank bool) (func() (entry, error), error) {
 	}, err
 }
 
-func readValues(in input, arrays textfile.Arrays) (func() (entry, error), error) {
-	values, err := textfile.NewValues(in, in.options, arrays)
+func readValues(in Input, arrays textfile.Arrays) (func() (Entry, error), error) {
+	values, err := textfile.NewValues(in, in.Options, arrays)
 	number := int64(0)
-	return func() (entry, error) {
+	return func() (Entry, error) {
 		text, err := values.Next()
 		number++
 		if err != nil && !errors.Is(err, io.EOF) {
 			err = fmt.Errorf("value %d: %w", number, err)
 		}
-		return entry{number: number, parts: []string{string(text)}}, err
+		return Entry{Number: number, Parts: []string{string(text)}}, err
 	}, err
 }
 
@@ -94,24 +94,25 @@ func asJSON(keys []string) func(string, *connect.Record) error {
 	}
 }
 
-func newLines(in input) (reader, error) {
+// NewLines reads each line as a string.
+func NewLines(in Input) (Reader, error) {
 	read, err := readLines(in, false)
 	return &texts{read: read, convert: asString()}, err
 }
 
-func newJSONLines(in input, keys []string) (reader, error) {
+func newJSONLines(in Input, keys []string) (Reader, error) {
 	read, err := readLines(in, true)
 	return &texts{read: read, convert: asJSON(keys)}, err
 }
 
-func newJSONValues(in input, keys []string) (reader, error) {
+func newJSONValues(in Input, keys []string) (Reader, error) {
 	read, err := readValues(in, textfile.AutoArrays)
 	return &texts{read: read, convert: asJSON(keys)}, err
 }
 
-// newSpoolJSON reads each top-level JSON value as a string. Numbers and escapes keep the file's spelling, whereas
+// NewJSONTexts reads each top-level JSON value as a string. Numbers and escapes keep the file's spelling, whereas
 // Java's connector rewrites some, such as 1.50.
-func newSpoolJSON(in input) (reader, error) {
+func NewJSONTexts(in Input) (Reader, error) {
 	read, err := readValues(in, textfile.KeepArrays)
 	return &texts{read: read, convert: asString()}, err
 }
