@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/internal/text/java"
@@ -154,12 +155,25 @@ func (t *caster) castFields(plan *reshape.Plan, v *connect.Struct) (_ *connect.S
 
 // cast is castValue, but rejects a result that does not stand for the value.
 func (t *caster) cast(s *connect.Schema, value any, to connect.Type) (any, error) {
+	// A cast of an approximation is what the user has asked for. A stand-in for NaN says nothing about the value, and
+	// neither does its cast, so the exact value stays with the field.
+	if v, isExact := value.(exactvalue.Value); isExact && (v.StandIn == nil || isNotFinite(v.Text)) {
+		var err error
+		v.StandIn, err = t.cast(s, v.StandIn, to)
+		return v, err
+	} else if isExact {
+		return nil, nil
+	}
 	result, err := castValue(s, value, to)
 	if err != nil || t.inexact || standsFor(result, s, value) {
 		return result, err
 	}
 	return nil, fmt.Errorf("cannot cast %s to %v, which has no such value; use another type, or set the transform's "+
 		"%s for Java's result", convert.Describe(value), to, badrecord.AcceptInexact)
+}
+
+func isNotFinite(number string) bool {
+	return number == "NaN" || strings.TrimPrefix(number, "-") == "Infinity"
 }
 
 // castValue converts a scalar as Java does.

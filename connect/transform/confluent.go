@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/jsonpath"
 	"ottla.dev/ottla/connect/internal/reshape"
 )
@@ -154,7 +155,7 @@ func newExtractTopic(cfg connect.Config, s side) (connect.Transform, error) {
 	skip := cfg.Bool("skip.missing.or.null")
 	return contentRouter{func(r *connect.Record, _ *connect.Origin) error {
 		found, err := find(r)
-		topic, isString := found.(string)
+		topic, isString := exactvalue.StandIn(found).(string)
 		switch {
 		case err != nil:
 			return err

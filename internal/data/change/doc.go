@@ -20,6 +20,8 @@
 //
 // [Writers] decides what an event may do to a target that several source tables share.
 //
+// [Exacts] are the values that a record's format cannot hold. A reader must prefer them to the record's stand-ins.
+//
 // A [Placeholder] recognizes the large values that an update has left unchanged. Reading a valid event allocates
 // nothing. The cases on which all readers must agree are in internal/test/changetest.
 //

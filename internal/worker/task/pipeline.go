@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/spec"
 )
@@ -91,7 +92,7 @@ func (p *pipeline) transform(r *connect.Record, from *connect.Origin) (keep bool
 		if s.predicate != nil && s.predicate.Test(r) == s.Negate {
 			continue
 		}
-		if keep, err := s.transform.Apply(r, from); err != nil {
+		if keep, err := s.apply(r, from); err != nil {
 			return false, &RecordError{
 				Stage: "TRANSFORMATION",
 				Class: s.Transform.Class,
@@ -158,6 +159,10 @@ func (p *pipeline) encode(ctx context.Context, r *connect.Record, out *outgoing)
 	out.Headers = out.headers
 	for i, h := range r.Headers {
 		out.Headers[i].Key = h.Name
+		if h.Name == exactvalue.Header {
+			out.Headers[i].Value = p.encodeExact(h.Value)
+			continue
+		}
 		out.Headers[i].Value, err = out.encode(ctx, p.header, connect.Target{Role: connect.RoleHeader, Topic: r.Topic},
 			h.Schema, h.Value)
 		if err != nil {
@@ -217,7 +222,10 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 	}
 	for i := range raw {
 		h := &r.Headers[i]
-		h.Name = raw[i].Name
+		if h.Name = raw[i].Name; h.Name == exactvalue.Header {
+			*h = exactvalue.NewHeader(string(raw[i].Value))
+			continue
+		}
 		h.Schema, h.Value, err = p.header.Decode(ctx,
 			connect.Target{Role: connect.RoleHeader, Topic: in.Topic, Headers: raw}, raw[i].Value)
 		if err != nil {

@@ -125,7 +125,7 @@ func (w *sweep) deletesOf(ctx context.Context, last *kgo.Record, row decodedRow)
 		o.Partition = last.Partition
 		o.Key = slices.Clone(last.Key)
 		o.Value = value
-		o.Headers = headersOfDelete(last.Headers)
+		o.Headers = w.headersOfDelete(last.Headers)
 		deletes = append(deletes, o)
 	}
 	if w.Route.Event && w.Delete(row.value) {
@@ -158,13 +158,21 @@ func (w *sweep) rewrite(ctx context.Context, last *kgo.Record, row decodedRow) (
 
 // headersOfDelete copies the headers of a row for its delete, without the headers that describe only the original
 // event.
-func headersOfDelete(ofRow []kgo.RecordHeader) (headers []kgo.RecordHeader) {
+func (w *sweep) headersOfDelete(ofRow []kgo.RecordHeader) (headers []kgo.RecordHeader) {
 	for _, h := range ofRow {
 		value := slices.Clone(h.Value)
 		switch h.Key {
 		case change.OldKeyHeader, change.OldValuesHeader, change.CompleteHeader, change.RepairHeader,
 			change.AutoRepairHeader, change.ReadingHeader:
 			continue
+		// The delete has the row's key. It has no other values of the row, which may have to disappear with it.
+		case change.ExactHeader:
+			all, _ := change.ParseExacts(value)
+			all = slices.DeleteFunc(all, func(e change.Exact) bool { return e.Path[0] != change.InKey })
+			if len(all) == 0 {
+				continue
+			}
+			value = w.pipeline.encodeExact(all.String())
 		// ExtractNewRecordState puts the operation (c, r or u) into these headers. The letter is the last of the text,
 		// apart from a closing quote.
 		case "__op", "__debezium-operation":

@@ -1,0 +1,28 @@
+package task
+
+import (
+	"strings"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
+	"ottla.dev/ottla/internal/data/change"
+)
+
+// This file has the pipeline's part in exact values, which package exactvalue describes.
+
+// apply applies the step's transform, and keeps the record's exact values with their fields.
+func (s *step) apply(r *connect.Record, from *connect.Origin) (keep bool, _ error) {
+	if exactvalue.Has(r) {
+		return exactvalue.Follow(s.transform, r, from)
+	}
+	return s.transform.Apply(r, from)
+}
+
+// encodeExact returns the bytes of the header with exact values. They bypass header.converter, because readers such as
+// SQL do not know that converter. Java's sinks with JsonConverter fail at a header without its envelope.
+func (p *pipeline) encodeExact(header any) []byte {
+	if strings.HasSuffix(p.cfg.Spec.Header.Class, ".JsonConverter") {
+		return change.InEnvelope(exactvalue.Bytes(header))
+	}
+	return exactvalue.Bytes(header)
+}
