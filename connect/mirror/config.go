@@ -151,6 +151,8 @@ func commonProperties() connect.ConfigDef {
 		),
 	), grouped("Other",
 		configdef.Flag("enabled", "true", "Whether the source and checkpoint connectors run tasks."),
+		configdef.Flag(workerConvertersProperty, "false",
+			"Whether a converter that the config does not name is the worker's, instead of `ByteArrayConverter`."),
 		configdef.Ignored("metric*", "The worker reports the metrics."),
 		configdef.Ignored("add.source.alias.to.metrics", "Metrics have the connector's name as a label."),
 		configdef.Ignored("config.providers*", "The worker's config providers apply."),
@@ -204,10 +206,11 @@ func sourceProperties() connect.ConfigDef {
 		patterns("config.properties.exclude",
 			excluded, "Names or regular expressions of topic configs to leave out.", "config.properties.blacklist"),
 		connect.Property{
-			Name:    "use.defaults.from",
+			Name:    defaultsProperty,
 			Default: target,
 			Values:  []string{source, target},
-			Doc:     "The cluster whose default applies to a config that the source topic does not set.",
+			Doc: "The cluster whose default applies to a config that the source topic does not set. Unless you set " +
+				"`target`, the configs that decide which records a topic keeps always follow the source.",
 		},
 		fixedClass("config.property.filter.class",
 			javaPackage+"DefaultConfigPropertyFilter", "; use config.properties.exclude"),

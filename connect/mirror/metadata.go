@@ -11,9 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/errclass"
-	"ottla.dev/ottla/internal/metadata/secrettopic"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -70,41 +68,6 @@ func (f *flow) describeConfigs(ctx context.Context, side string, topics []string
 		}
 	}
 	return all, nil
-}
-
-// configRule decides which configs a remote topic takes from its source.
-type configRule struct {
-	excluded       func(string) bool
-	sourceDefaults bool
-}
-
-func newConfigRule(cfg connect.Config) configRule {
-	return configRule{matcher(cfg, "config.properties.exclude"), cfg.String("use.defaults.from") == source}
-}
-
-// changes returns what makes the configs of a remote topic, which are nil for a new one, follow those
-// of its source.
-func (r configRule) changes(from, remote []configEntry) (changes []configChange) {
-	overrides := map[string]*string{}
-	for _, e := range remote {
-		if e.Source == kmsg.ConfigSourceDynamicTopicConfig {
-			overrides[e.Name] = e.Value
-		}
-	}
-	for _, e := range from {
-		current, overridden := overrides[e.Name]
-		switch {
-		case e.Name == secrettopic.Key: // the mark could lock the mirror out of its copy, and Apache Kafka rejects it
-		case e.ReadOnly, e.IsSensitive, e.Source == kmsg.ConfigSourceStaticBrokerConfig, r.excluded(e.Name):
-		case e.Value == nil, (e.Source == kmsg.ConfigSourceDefaultConfig || e.IsDefault) && !r.sourceDefaults:
-			if overridden {
-				changes = append(changes, configChange{Name: e.Name, Op: kmsg.IncrementalAlterConfigOpDelete})
-			}
-		case current == nil || *current != *e.Value:
-			changes = append(changes, configChange{Name: e.Name, Op: kmsg.IncrementalAlterConfigOpSet, Value: e.Value})
-		}
-	}
-	return changes
 }
 
 // syncConfigs alters the configs of the remote topics that differ from their source.

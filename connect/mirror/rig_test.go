@@ -140,12 +140,8 @@ func newRig(t *testing.T, workerProps ...string) *rig {
 }
 
 func (r *rig) config(kind string, more ...string) map[string]string {
-	const bytes = "org.apache.kafka.connect.converters.ByteArrayConverter"
 	props := map[string]string{
 		"connector.class":                  "Mirror" + kind + "Connector",
-		"key.converter":                    bytes,
-		"value.converter":                  bytes,
-		"header.converter":                 bytes,
 		"source.cluster.alias":             "a",
 		"source.cluster.bootstrap.servers": r.a.addr,
 		"target.cluster.alias":             "b",

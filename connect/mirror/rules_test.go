@@ -281,6 +281,37 @@ func TestConfigChanges(t *testing.T) {
 	}
 }
 
+func TestCopiesKeepRecordsAsLongAsTheirSource(t *testing.T) {
+	entry := func(value string, from kmsg.ConfigSource) []configEntry {
+		return []configEntry{{Name: "retention.ms", Value: &value, Source: from}}
+	}
+	forEver := entry("-1", kmsg.ConfigSourceStaticBrokerConfig)
+	week := entry("604800000", kmsg.ConfigSourceDefaultConfig)
+	for name, c := range map[string]struct {
+		props        []string
+		from, remote []configEntry
+		want         string
+	}{
+		"a new copy":             {from: forEver, want: "-1"},
+		"an existing copy":       {from: forEver, remote: week, want: "-1"},
+		"a synced copy":          {from: forEver, remote: entry("-1", kmsg.ConfigSourceDynamicTopicConfig)},
+		"a shorter default":      {from: week, remote: entry("1", kmsg.ConfigSourceStaticBrokerConfig), want: "604800000"},
+		"the same default":       {from: week, remote: week},
+		"a new default copy":     {from: week},
+		"the source's defaults":  {props: []string{"use.defaults.from=source"}, from: forEver, remote: week, want: "-1"},
+		"the target's, by order": {props: []string{"use.defaults.from=target"}, from: forEver, remote: week},
+		"an excluded config":     {props: []string{"config.properties.exclude=ret.*"}, from: forEver, remote: week},
+	} {
+		got := ""
+		for _, change := range newConfigRule(sourceEnv(t, c.props...).Config).changes(c.from, c.remote) {
+			got += *change.Value
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
 func TestClientPropertiesAreLayered(t *testing.T) {
 	f := newFlow(sourceEnv(
 		t,

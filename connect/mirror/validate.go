@@ -20,7 +20,7 @@ const validateTimeout = 10 * time.Second
 
 func validateHeartbeats(_ context.Context, env connect.Env) []connect.Problem {
 	f := newFlow(env)
-	return slices.Concat(f.checkClients(target), f.checkNames(), f.checkConverters("key", "value"))
+	return slices.Concat(f.checkClients(target), f.checkNames(), f.checkConverters())
 }
 
 // validateMirroring validates a source or checkpoint connector. A cluster that is unreachable is
@@ -33,7 +33,7 @@ func validateMirroring(ctx context.Context, env connect.Env) []connect.Problem {
 	defer f.close()
 	_, problems := consumerConfig(f.Config)
 	problems = slices.Concat(problems, f.checkClients(source), f.checkClients(target), f.checkNames(),
-		f.checkConverters("key", "value", "header"))
+		f.checkConverters())
 	if connect.Errors(problems) != nil {
 		return problems
 	}
@@ -81,24 +81,6 @@ func (f *flow) checkNames() (problems []connect.Problem) {
 				Message: fmt.Sprintf(
 					"contains the separator %q, so a flow in the opposite direction would copy the remote topics "+
 						"back; change replication.policy.separator", f.separator),
-			})
-		}
-	}
-	return problems
-}
-
-// checkConverters warns about converters that would change the bytes.
-func (f *flow) checkConverters(roles ...string) (problems []connect.Problem) {
-	for _, role := range roles {
-		if class := f.Config.Original()[role+".converter"]; !strings.Contains(class, "ByteArray") {
-			message := "this converter changes the records"
-			if class == "" {
-				message = "is not set, and the worker's default converter may change the records"
-			}
-			problems = append(problems, connect.Problem{
-				Property: role + ".converter",
-				Warning:  true,
-				Message:  message + "; set it to org.apache.kafka.connect.converters.ByteArrayConverter",
 			})
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker/move"
 	"ottla.dev/ottla/internal/worker/remote"
+	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -270,7 +271,9 @@ func (m *mover) check(ctx context.Context, body moveRequest) (map[string]string,
 			return nil, next, err
 		}
 	}
-	if !body.SameConverters {
+	// A class with a default converter of its own has it only in Ottla, whatever the defaults of the runtimes are.
+	class, _ := spec.FindConnector(m.cfg.Plugins.Connectors, config["connector.class"])
+	if !body.SameConverters || class.Converter != nil {
 		err = checkConverters(config)
 	}
 	if err == nil {
