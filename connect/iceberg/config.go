@@ -95,6 +95,7 @@ func tableProperties() connect.ConfigDef {
 		{Name: ofTable + partitionBySetting, Doc: "The partitioning of one new table."},
 		{Name: defaultPrefix + idColumnsSetting, Doc: "The columns that identify a row, for upserts."},
 		{Name: ofTable + idColumnsSetting, Doc: "The ID columns of one table."},
+		tombstoneProperty(),
 		{Name: writePropsPrefix + "*", Doc: "Replace table properties, such as `write.parquet.compression-codec`."},
 	}
 }

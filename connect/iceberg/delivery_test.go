@@ -178,7 +178,7 @@ func TestEachOffsetOnceDespiteCrashesZombiesAndLostReplies(t *testing.T) {
 
 func TestReusedOffsetsAreNewRecords(t *testing.T) {
 	for name, change := range map[string]func(*connect.SinkRecord){
-		"a recreated topic":           func(r *connect.SinkRecord) { r.Assignment.TopicID[0] = 1 },
+		"a topic that has got an ID":  func(r *connect.SinkRecord) { r.Assignment.TopicID[0] = 1 },
 		"a truncated or restored log": func(r *connect.SinkRecord) { r.LeaderEpoch = 10_000 },
 		"another topic, renamed":      func(r *connect.SinkRecord) { r.Origin.Topic = "other" },
 	} {
@@ -191,6 +191,50 @@ func TestReusedOffsetsAreNewRecords(t *testing.T) {
 			restarted.write(numbered(0, 0, 1)...)
 			restarted.write(changed(numbered(0, 0, 3), change)...)
 			r.wantRows("db.t", slices.Concat(numberedRows(4), numberedRows(3))...)
+		})
+	}
+}
+
+func TestARecreatedTopicNeedsADecision(t *testing.T) {
+	ofTopic := func(id byte, end int64) []*connect.SinkRecord {
+		return changed(numbered(0, 0, end), func(r *connect.SinkRecord) { r.Assignment.TopicID[0] = id })
+	}
+	r := newRig(t)
+	r.open().write(ofTopic(1, 4)...)
+	wantError(t, r.open().send(ofTopic(2, 2)...), "topic in was created again")
+	r.wantRows("db.t", numberedRows(4)...)
+
+	r.open(lostRecordsProperty + "=continue").write(ofTopic(2, 2)...)
+	r.open().write(ofTopic(2, 3)...) // the decision is needed only once
+	r.wantRows("db.t", slices.Concat(numberedRows(4), numberedRows(3))...)
+	if len(r.load("db.t").Metadata.Incomplete()["test"]) != 1 {
+		t.Errorf("the table is not marked: %v", r.load("db.t").Metadata.Properties)
+	}
+}
+
+func TestAppendsDoNotHideADelete(t *testing.T) {
+	for name, c := range map[string]struct {
+		row      string
+		settings []string
+		rejected bool
+	}{
+		"a plain row": {row: `{"id":1}`, rejected: true},
+		"a routed row": {
+			row: `{"to":"db.t"}`, rejected: true,
+			settings: []string{tablesProperty + "=", dynamicProperty + "=true", routeFieldProperty + "=to"},
+		},
+		"a stated choice": {row: `{"id":1}`, settings: []string{tombstonesProperty + "=ignore"}},
+		"a change event":  {row: `{"op":"d","before":{"id":1}}`},
+		"a rewritten row": {row: `{"id":1,"__deleted":"true"}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newRig(t).open(c.settings...)
+			err := s.send(changed(jsonRecords(t, 0, c.row, "null"), func(r *connect.SinkRecord) { r.Key = "1" })...)
+			if c.rejected {
+				wantError(t, err, tombstonesProperty+"=ignore")
+			} else {
+				must(t, err)
+			}
 		})
 	}
 }

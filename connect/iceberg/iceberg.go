@@ -34,16 +34,17 @@ var upsertDoc string
 // Plugins returns the connector.
 func Plugins() connect.Plugins {
 	return connect.Plugins{Connectors: []connect.Connector{{
-		Class:          "org.apache.iceberg.connect.IcebergSinkConnector",
-		Aliases:        []string{"io.tabular.iceberg.connect.IcebergSinkConnector"},
-		Title:          "Iceberg sink",
-		Doc:            doc + upsertDoc,
-		Config:         configDef(),
-		Validate:       validate,
-		Verify:         verifyTables,
-		CreateTables:   createTables,
-		Tasks:          tasks,
-		PluginDefaults: connect.KeepNulls(),
+		Class:           "org.apache.iceberg.connect.IcebergSinkConnector",
+		Aliases:         []string{"io.tabular.iceberg.connect.IcebergSinkConnector"},
+		Title:           "Iceberg sink",
+		Doc:             doc + upsertDoc,
+		Config:          configDef(),
+		Validate:        validate,
+		Verify:          verifyTables,
+		CreateTables:    createTables,
+		Tasks:           tasks,
+		PluginDefaults:  connect.KeepNulls(),
+		EarlierDefaults: []connect.EarlierDefault{earlierTombstones()},
 		// Records of aborted transactions must not become rows.
 		ConsumerDefaults: map[string]string{"isolation.level": "read_committed"},
 		Sink: func(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {

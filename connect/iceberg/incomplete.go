@@ -19,6 +19,7 @@ import (
 const (
 	lossDeleted     = "deleted"     // retention or compaction has removed unread records
 	lossDropped     = "dropped"     // the table replaces a table that had earlier records
+	lossRecreated   = "recreated"   // the table has the rows of a deleted topic, whose name a new topic has
 	lossOffsets     = "offsets"     // reading started after records that the table lacks
 	lossSkipped     = "skipped"     // errors.tolerance or the user has skipped a record
 	lossAhead       = "ahead"       // the topic has lost records that the table has

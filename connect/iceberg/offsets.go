@@ -62,7 +62,29 @@ func offsetsProperty(connector, branch string) string {
 // partitionKey returns the key of a partition in offsets.Partitions. It includes the topic's ID, so that the records of
 // a recreated topic are not taken for duplicates.
 func partitionKey(tp connect.TopicPartition, topicID [16]byte) string {
-	return fmt.Sprintf("%s/%s/%d", tp.Topic, base64.RawURLEncoding.EncodeToString(topicID[:]), tp.Partition)
+	return topicPrefix(tp.Topic, topicID) + strconv.Itoa(int(tp.Partition))
+}
+
+// topicPrefix returns the start of the keys of a topic's partitions.
+func topicPrefix(topic string, topicID [16]byte) string {
+	return topic + "/" + base64.RawURLEncoding.EncodeToString(topicID[:]) + "/"
+}
+
+// hasOnlyFormerTopic reports whether the table has records of an earlier topic of this name, and none of the topic with
+// this ID. Brokers before Kafka 3.1 report no IDs, so a zero ID matches every other.
+func (o offsets) hasOnlyFormerTopic(topic string, topicID [16]byte) (found bool) {
+	if topicID == [16]byte{} {
+		return false
+	}
+	current := topicPrefix(topic, topicID)
+	unknown := topicPrefix(topic, [16]byte{})
+	for key := range o.Partitions {
+		if strings.HasPrefix(key, current) {
+			return false
+		}
+		found = found || strings.HasPrefix(key, topic+"/") && !strings.HasPrefix(key, unknown)
+	}
+	return found
 }
 
 // partitionOfKey is the inverse of partitionKey.

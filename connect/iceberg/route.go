@@ -48,8 +48,7 @@ func (s *sink) route(ctx context.Context, r *connect.SinkRecord) ([]*table, erro
 	if router.field == nil {
 		return router.static, nil
 	}
-	// A tombstone has no route field, but is no error. Without upserts the sink only appends rows, and ignores
-	// tombstones.
+	// A tombstone has no route field, but is no error. It adds no row, and checkTombstone judges it.
 	if r.Value == nil {
 		return nil, nil
 	}

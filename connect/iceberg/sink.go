@@ -193,6 +193,9 @@ func (s *sink) put(ctx context.Context, r *connect.SinkRecord) error {
 	if s.upserts != nil {
 		return s.upserts.put(ctx, r, tables)
 	}
+	if err := s.checkTombstone(ctx, r); err != nil {
+		return err
+	}
 	return addToAll(ctx, r, tables)
 }
 

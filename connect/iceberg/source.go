@@ -65,6 +65,13 @@ func (t *table) assign(ctx context.Context, r *connect.SinkRecord) (*source, err
 		topicID:   r.Assignment.TopicID,
 		index:     len(t.sources),
 	}
+	// The table's rows may be an archive, or may be what the user meant to erase, so only the user can decide.
+	if t.offsets.hasOnlyFormerTopic(src.partition.Topic, src.topicID) {
+		cause := "topic " + src.partition.Topic + " was created again, and the table has the rows of the former topic"
+		if err := t.failOrMark(lossRecreated, cause); err != nil {
+			return nil, err
+		}
+	}
 	src.stored = t.offsets.Partitions[src.key]
 	start := r.Assignment.Start
 	// After a rollback of the table, the task may continue only if it reads the lost records again.

@@ -45,8 +45,8 @@ func upsertProperties() connect.ConfigDef {
 			Name:    lostRecordsProperty,
 			Default: failSetting,
 			Values:  []string{failSetting, "continue"},
-			Doc: "Whether the task fails if a table was dropped, or in upserts, if retention or compaction may have " +
-				"removed changes that it needs.",
+			Doc: "Whether the task fails if a table was dropped or its topic was created again, or in upserts, if " +
+				"retention or compaction may have removed changes that it needs.",
 		},
 		{
 			Name:    addedColumnsProperty,

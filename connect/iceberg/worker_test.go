@@ -245,7 +245,7 @@ func TestWorkerWritesARecreatedTopic(t *testing.T) {
 	t.Parallel()
 	w := startWorker(t)
 	w.produce(`{"n":0}`, `{"n":1}`, `{"n":2}`, `{"n":3}`)
-	w.Put("lake", connectorProperties(intervalProperty+"=100"))
+	w.Put("lake", connectorProperties(intervalProperty+"=100", lostRecordsProperty+"=continue"))
 	w.awaitProgress(0, 4)
 	testbed.Recreate(t, w.bootstrap, "in", "delete")
 	w.produce(`{"n":10}`, `{"n":11}`)

@@ -288,6 +288,7 @@ type tablePlan struct {
 	upsert      bool
 	events      bool   // the records are change events
 	doubtful    bool   // it appends records that may be unwrapped change events
+	keepsAll    bool   // it appends records, and ignores the tombstones among them
 	reason      string // for the mode; may be empty
 	key, value  recordFormat
 	registryURL string
@@ -313,6 +314,9 @@ func (s *tableSource) plan(ctx context.Context, format string, chosen map[string
 	} else if err := p.chooseMode(ctx, s, &seen); err != nil {
 		return p, err
 	}
+	// The sink rejects a tombstone unless the config says that its row stays. `--mode append` says so.
+	_, modeIsChosen := chosen[connectcmd.UpsertProperty]
+	p.keepsAll = !p.upsert && (modeIsChosen || seen.tombstones)
 	if chosen["key.converter"] == "" {
 		err = p.chooseKeys(&seen)
 	}
@@ -394,6 +398,9 @@ func (p *tablePlan) setsRegistry(chosen map[string]string) bool {
 
 func (p *tablePlan) properties() map[string]string {
 	config := map[string]string{connectcmd.UpsertProperty: strconv.FormatBool(p.upsert)}
+	if p.keepsAll {
+		config["behavior.on.null.values"] = "ignore"
+	}
 	if p.key.name != "" {
 		p.key.configure(config, decode.KeyPart, p.registryURL)
 	}
