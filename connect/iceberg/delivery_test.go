@@ -221,7 +221,7 @@ func TestAppendsDoNotHideADelete(t *testing.T) {
 		"a plain row": {row: `{"id":1}`, rejected: true},
 		"a routed row": {
 			row: `{"to":"db.t"}`, rejected: true,
-			settings: []string{tablesProperty + "=", dynamicProperty + "=true", routeFieldProperty + "=to"},
+			settings: []string{routeFieldProperty + "=to", tablePrefix + "db.t." + routeRegexSetting + "=db.t"},
 		},
 		"a stated choice": {row: `{"id":1}`, settings: []string{tombstonesProperty + "=ignore"}},
 		"a change event":  {row: `{"op":"d","before":{"id":1}}`},

@@ -22,11 +22,16 @@ func (rt *runtime) earlierDefaults(config map[string]string) []connect.EarlierDe
 	return spec.EarlierDefaults(rt.cfg.Plugins, config)
 }
 
-// storedConfig returns a config with what is stored beside it.
-func (rt *runtime) storedConfig(config map[string]string, signature string) store.Config {
+// storedConfig returns a config with the headers of its record. The config replaces that of previous, which is zero for
+// a new connector.
+func (rt *runtime) storedConfig(previous store.Connector, config map[string]string, signature string) store.Config {
 	stored := store.Config{Properties: config, Signature: signature}
+	kept := slices.AppendSeq(slices.Clone(previous.KeptDefaults), maps.Keys(rt.missingDefaults(previous)))
 	for _, d := range rt.earlierDefaults(config) {
 		stored.DefaultsVersion = max(stored.DefaultsVersion, d.Version)
+		if slices.Contains(kept, d.Property) && config[d.Property] == d.Value {
+			stored.KeptDefaults = append(stored.KeptDefaults, d.Property)
+		}
 	}
 	return stored
 }
@@ -88,7 +93,7 @@ func (w *Worker) storeEarlierDefaults(ctx context.Context, c store.Connector) {
 	if err == nil {
 		err = w.update(ctx, func(_ context.Context, b *store.Batch) error {
 			if now, _ := w.configs.Get(c.Name); now.Revision == c.Revision {
-				b.PutConfig(c.Name, w.storedConfig(config, signature))
+				b.PutConfig(c.Name, w.storedConfig(c, config, signature))
 			}
 			return w.checkNotMoving(c.Name)
 		})
@@ -99,12 +104,13 @@ func (w *Worker) storeEarlierDefaults(ctx context.Context, c store.Connector) {
 	}
 }
 
-// statedEarlierDefaults describes each property of a config that has the value of an earlier default.
-func (rt *runtime) statedEarlierDefaults(config map[string]string) (stated []string) {
-	for _, d := range rt.earlierDefaults(config) {
-		if value, ok := config[d.Property]; ok && value == d.Value {
-			stated = append(stated, fmt.Sprintf("%s=%s, so %s", d.Property, d.Value, d.Risk))
+// describeKeptDefaults describes each property that a worker has added to a connector's config. It leaves out a property
+// that the user has given the same value, because that is the user's choice.
+func (rt *runtime) describeKeptDefaults(c store.Connector) (kept []string) {
+	for _, d := range rt.earlierDefaults(c.Config) {
+		if slices.Contains(c.KeptDefaults, d.Property) && c.Config[d.Property] == d.Value {
+			kept = append(kept, fmt.Sprintf("%s=%s, so %s", d.Property, d.Value, d.Risk))
 		}
 	}
-	return stated
+	return kept
 }

@@ -50,6 +50,11 @@ func TestExistingConnectorsKeepAnEarlierDefault(t *testing.T) {
 		awaitBody(t, w.URL, "/connectors/"+name+"/config", `"mode":"lax"`)
 		equal(t, w.Status(name).Connector.Details.EarlierDefaults, []string{"mode=lax, so it is lax"})
 	}
+	w.Do("PUT", "/connectors/stopped/config", with(config, "mode", "lax", "tasks.max", "2"), nil)
+	equal(t, len(w.Status("stopped").Connector.Details.EarlierDefaults), 1)
+	w.Put("chosen", with(config, "mode", "lax"))
+	awaitMode("chosen=lax")
+	equal(t, len(w.Status("chosen").Connector.Details.EarlierDefaults), 0)
 	w.Put("new", config)
 	for _, text := range []string{"new=strict", "local=strict", "stated=own", "running=lax"} {
 		awaitMode(text)

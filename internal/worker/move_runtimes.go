@@ -70,7 +70,7 @@ func (e ottlaRuntime) Create(ctx context.Context, config map[string]string) erro
 	return e.write(ctx, func(b *store.Batch) error {
 		// The target state comes first, so that no worker sees the config alone and starts the connector.
 		b.PutTarget(e.name, store.Stopped)
-		b.PutConfig(e.name, e.storedConfig(config, ""))
+		b.PutConfig(e.name, e.storedConfig(store.Connector{}, config, ""))
 		return nil
 	})
 }

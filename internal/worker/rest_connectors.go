@@ -272,7 +272,7 @@ func (w *Worker) createConnector(r request) (int, any, error) {
 			if target != store.Started {
 				b.PutTarget(name, target)
 			}
-			b.PutConfig(name, w.storedConfig(config, signature))
+			b.PutConfig(name, w.storedConfig(store.Connector{}, config, signature))
 			if owner := w.owner(name); owner != "" {
 				return nameTaken(name, owner)
 			}
@@ -321,7 +321,7 @@ func (w *Worker) putConfig(r request) (int, any, error) {
 			// the sender becomes the connector's new owner.
 			c, existed = w.configs.Get(name)
 			if !maps.Equal(c.Config, config) || !w.isSendersOwn(r.Context(), c) {
-				b.PutConfig(name, w.storedConfig(config, signature))
+				b.PutConfig(name, w.storedConfig(c, config, signature))
 			}
 			return w.checkOttlaMayWrite(name)
 		})
@@ -366,7 +366,7 @@ func (w *Worker) patchConfig(r request) (int, any, error) {
 		var current bool
 		err = w.change(r, func(now store.Connector, b *store.Batch) error {
 			if current = now.Revision == c.Revision; current && !maps.Equal(now.Config, c.Config) {
-				b.PutConfig(c.Name, w.storedConfig(c.Config, signature))
+				b.PutConfig(c.Name, w.storedConfig(now, c.Config, signature))
 			}
 			return nil
 		})

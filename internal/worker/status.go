@@ -46,7 +46,7 @@ func (w *Worker) status(c store.Connector) Status {
 		}
 	}
 	s.Runtime = w.ownRuntime()
-	s.Connector.Details.EarlierDefaults = w.statedEarlierDefaults(c.Config)
+	s.Connector.Details.EarlierDefaults = w.describeKeptDefaults(c)
 	if pending := pendingWarnings(c.Config); pending != nil {
 		s.Connector.Details.Warnings = slices.Concat(s.Connector.Details.Warnings, pending)
 	}

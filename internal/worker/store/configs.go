@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -42,6 +43,8 @@ type Connector struct {
 
 	// DefaultsVersion is that of the plugin when Config was stored, or 0; see connect.EarlierDefault.
 	DefaultsVersion int
+	// KeptDefaults names the properties of Config that a worker has added to keep an earlier default.
+	KeptDefaults []string
 
 	Target         string
 	TargetRevision int64
@@ -167,8 +170,9 @@ type configValue struct {
 	Requests  []TaskRequest `json:"requests"`
 	Restart
 
-	signature       string // from servicetopic.OwnerHeader
-	defaultsVersion int    // from defaultsHeader
+	signature       string   // from servicetopic.OwnerHeader
+	defaultsVersion int      // from defaultsHeader
+	keptDefaults    []string // from keptHeader
 }
 
 // apply updates the state with the next record of the topic. It runs with c.mu held.
@@ -201,6 +205,8 @@ func (c *Configs) apply(r *kgo.Record) {
 			v.signature = string(header.Value)
 		case defaultsHeader:
 			v.defaultsVersion, _ = strconv.Atoi(string(header.Value)) // a malformed one counts as missing
+		case keptHeader:
+			v.keptDefaults = strings.Split(string(header.Value), ",")
 		}
 	}
 	next := c.connectors[name].with(kind, task, v, r.Value == nil, c.revision)
@@ -229,6 +235,7 @@ func (c Connector) with(kind string, task int, v configValue, deleted bool, revi
 		c.Config = v.Properties
 		c.Signature = v.signature
 		c.DefaultsVersion = v.defaultsVersion
+		c.KeptDefaults = v.keptDefaults
 		c.Revision = revision
 	case kind == connecttopic.KeyTask:
 		c.staged = withEntry(c.staged, task, v.Properties)
@@ -288,11 +295,15 @@ func (b *Batch) addHeader(key, value string) {
 // defaultsHeader has Config.DefaultsVersion. Unlike a member of the value, it stays when a backup leaves out secrets.
 const defaultsHeader = "ottla_defaults"
 
+// keptHeader has Config.KeptDefaults, separated by commas.
+const keptHeader = "ottla_kept_defaults"
+
 // Config is a connector's config, with the fields of Connector that are stored in the same record.
 type Config struct {
 	Properties      map[string]string
 	Signature       string // may be empty
 	DefaultsVersion int
+	KeptDefaults    []string
 }
 
 // PutConfig sets a connector's config.
@@ -302,6 +313,7 @@ func (b *Batch) PutConfig(name string, config Config) {
 	if config.DefaultsVersion > 0 {
 		b.addHeader(defaultsHeader, strconv.Itoa(config.DefaultsVersion))
 	}
+	b.addHeader(keptHeader, strings.Join(config.KeptDefaults, ","))
 }
 
 // PutTarget sets a connector's target state.
