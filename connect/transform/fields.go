@@ -42,7 +42,8 @@ func hoistField() []plugin {
 }
 
 func replaceField() []plugin {
-	return keyAndValue("ReplaceField", "Removes and renames fields. Null passes unchanged.", connect.ConfigDef{
+	const doc = "Removes and renames fields. Null passes unchanged."
+	return withEarlierSearch(keyAndValue("ReplaceField", doc, connect.ConfigDef{
 		{
 			Name:    "exclude",
 			Aliases: []string{"blacklist"},
@@ -57,11 +58,13 @@ func replaceField() []plugin {
 		},
 		{Name: "renames", Type: connect.PropertyList, Doc: "Pairs of the form `old:new`."},
 		replaceNullProperty(),
+		searchFieldsProperty(),
 	}, func(cfg connect.Config) (edit, error) {
 		t := &replacer{
 			exclude:  cfg.List("exclude"),
 			include:  cfg.List("include"),
 			renames:  map[string]string{},
+			hider:    newHider(cfg, cfg.List("exclude"), nil),
 			defaults: cfg.Bool(replaceNull),
 		}
 		for _, pair := range cfg.List("renames") {
@@ -72,7 +75,7 @@ func replaceField() []plugin {
 			t.renames[parts[0]] = parts[1]
 		}
 		return t.apply, nil
-	})
+	}))
 }
 
 type replacer struct {
@@ -80,6 +83,7 @@ type replacer struct {
 	renames          map[string]string
 	defaults         bool
 	plans            reshape.Plans
+	hider            *hider
 }
 
 func (t *replacer) rename(name string) (_ string, keep bool) {
@@ -93,6 +97,10 @@ func (t *replacer) rename(name string) (_ string, keep bool) {
 func (t *replacer) apply(d datum, _ *connect.Record, _ *connect.Origin) (datum, error) {
 	if d.value == nil {
 		return d, nil
+	}
+	d, err := t.hider.hideNested(d)
+	if err != nil {
+		return d, err
 	}
 	if d.schema == nil {
 		m, err := asMap(d.value)

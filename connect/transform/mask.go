@@ -16,30 +16,41 @@ import (
 func maskField() []plugin {
 	const doc = "Replaces fields with the zero value of their type (0, false, the epoch, or an empty string, " +
 		"array or map), or with a given value. A null field stays null."
-	return keyAndValue("MaskField", doc, connect.ConfigDef{
+	return withEarlierSearch(keyAndValue("MaskField", doc, connect.ConfigDef{
 		{Name: "fields", Type: connect.PropertyList, Required: true, Check: notEmpty, Doc: "The names of the fields."},
 		{Name: "replacement", Doc: "The value to use instead of the zero value. It works for strings and numbers."},
 		replaceNullProperty(),
+		searchFieldsProperty(),
 	}, func(cfg connect.Config) (edit, error) {
 		fields := cfg.List("fields")
 		t := &masker{
 			fields:      inHashOrder(fields, max(java.DefaultCapacity, java.CopyCapacity(len(fields)))),
 			replacement: cfg.String("replacement"), defaults: cfg.Bool(replaceNull),
 		}
+		t.hider = newHider(cfg, fields, t.mask)
 		return t.apply, nil
-	})
+	}))
 }
 
 type masker struct {
 	fields      []string
 	replacement string
 	defaults    bool
+	hider       *hider
 }
 
 func (t *masker) apply(d datum, _ *connect.Record, _ *connect.Origin) (datum, error) {
+	d, err := t.hider.hideNested(d)
+	if err != nil {
+		return d, err
+	}
 	if d.schema == nil {
 		return editMap(d.value, func(m connect.Map, b *convert.MapBuilder) error {
 			for _, name := range t.fields {
+				// As in Kafka, a field that the map lacks is added with null.
+				if t.hider.isNested(m, name) {
+					continue
+				}
 				value, err := t.mask(lookup(m, name))
 				if err != nil {
 					return inField(name, err)
