@@ -27,7 +27,7 @@
 //	entry        query.go, persistent.go, settings.go, condition.go
 //	binding      bind*.go, scope*.go, expr.go
 //	tables       table*.go, latest.go, origin.go, catalog*.go
-//	nodes        node.go, scan*.go, window.go, aggregate*.go, combine.go, join*.go, sort.go, exchange.go, values.go
+//	nodes        node*.go, scan*.go, window.go, aggregate*.go, combine.go, join*.go, sort.go, exchange.go, values.go
 //	indexes      lookup*.go
 //	cache        cache*.go
 //	keys         key*.go, round.go, ties.go

@@ -22,7 +22,7 @@ func (c compiler) localSubquery(e *expr) eval {
 	args := c.all(e.args)
 	values := make([]value.Value, len(args))
 	p := c.problems
-	if p == nil { // the operators need one, even if nobody reads it
+	if p == nil { // the operators need one, even if no caller reads it
 		p = &problems{source: q.source, byKey: map[problemKey]*problem{}}
 	}
 	r := &run{ctx: cmp.Or(p.ctx, context.Background()), query: &Query{functions: c.functions}, problems: p}

@@ -36,7 +36,7 @@ func (b *binder) outputsNamed(s scope, name syntax.Name) []output {
 	return named(candidates, name, output.nameOf)
 }
 
-// indexOf returns the positions of outputs by foldedName. Whoever renames outputs must clear b.outputIndexes.
+// indexOf returns the positions of outputs by foldedName. Code that renames outputs must clear b.outputIndexes.
 func (b *binder) indexOf(outputs []output) map[string][]int {
 	key := outputList{&outputs[0], len(outputs)}
 	if b.outputIndexes[key] == nil {

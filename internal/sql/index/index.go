@@ -142,7 +142,7 @@ func (x *index) apply(f fetched, newFiler func() *sql.Filer) (int64, error) {
 	return w.bytes, nil
 }
 
-// notePause treats the partitions that have been begun as built, if nobody has continued them for a while. Like a
+// notePause treats the partitions that have been begun as built, if no builder has continued them for a while. Like a
 // scan, a build relies on being faster than the expiry of deletions.
 func (x *index) notePause() {
 	now := time.Now()

@@ -16,8 +16,8 @@ import (
 
 // A delay is an input that lacks rows until some service has done its work.
 type delay struct {
-	cause    string
-	patience time.Duration // how long a query waits for it
+	cause   string
+	maxWait time.Duration // how long a query waits for the input
 }
 
 // behindPoll is the pause between two readings of the states.
@@ -59,7 +59,7 @@ func (c *call) awaitInputs(ctx context.Context, in inputs, started time.Time) er
 			return nil
 		}
 		for _, d := range found.delays {
-			if time.Since(started) >= d.patience {
+			if time.Since(started) >= d.maxWait {
 				return staleError(outdated(d.cause))
 			}
 		}

@@ -109,7 +109,7 @@ func (c *call) wasDropped(ctx context.Context, found *catalog.Catalog, topic str
 }
 
 // checkDropped rejects a query that names a dropped table, and would get the records of its topic instead. The topic of
-// an application can be read as before its table was declared.
+// an application can be read again if its table had no key.
 func (c *call) checkDropped(ctx context.Context, s syntax.Statement, q *sql.Query) error {
 	topics := q.TopicInputs()
 	if q.Target != "" && q.TargetID() == "" && s.Kind != syntax.CreateView { // createView rejects an existing topic
@@ -123,13 +123,11 @@ func (c *call) checkDropped(ctx context.Context, s syntax.Statement, q *sql.Quer
 		switch table, found := c.dropped.Of(topic, current.id); {
 		case err != nil:
 			return err
-		case found && !table.Declared:
+		// Read as a plain topic, the records of a table with a key would give its old versions and deletions as rows.
+		case found && (!table.Declared || table.Keyed && topic != q.Target):
 			return sqlstate.Errorf(sqlstate.UndefinedTable, "table %[1]q does not exist: it was dropped\n"+
 				"Its topic still has the records. A table WITH (topic = '%[1]s') reads them, and "+
 				"`ottla topic delete %[1]s` deletes them.", topic)
-		case found && table.Keyed && topic != q.Target:
-			c.options.Warn(fmt.Sprintf("table %s was dropped, so each record of its topic is read as a row, "+
-				"including old versions and deletions", topic))
 		}
 	}
 	return nil
@@ -159,7 +157,7 @@ func (c *call) markDropped(ctx context.Context, table catalog.Entry) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	// The topic of an emptied table has rows that a user has removed, whoever has created the topic.
+	// The topic of an emptied table has rows that a user has removed, even if an application created the topic.
 	ownsTopic := table.Table.Start.In(topic.id) != nil || table.TopicID != nil && table.Owns(topic.id)
 	if !ownsTopic && table.TopicID == nil {
 		if ownsTopic, err = c.seemsToOwnTopic(ctx, table); err != nil {

@@ -28,7 +28,7 @@ import (
 //  3. writes one record in its own transaction, and
 //  4. confirms that the epoch is still its own, or else aborts and starts again.
 //
-// Whoever claims the table after step 4 finds that record in step 2, and waits. The table's ID never has a transaction
+// A session that claims the table after step 4 finds that record in step 2, and waits. The table's ID never has a transaction
 // itself, because a transaction has only one ID, and may write several tables.
 
 // lockTimeout is how long a writer waits for others. It exceeds shortTimeout, after which the broker aborts the
