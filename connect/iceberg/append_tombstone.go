@@ -45,7 +45,8 @@ func (s *sink) checkTombstone(ctx context.Context, r *connect.SinkRecord) error 
 	}
 	tables, err := s.destinationsOf(ctx, r.Origin.Topic)
 	if err != nil {
-		return fmt.Errorf("cannot check a tombstone, which %s=%s would ignore: %w", tombstonesProperty, ignoreSetting, err)
+		return fmt.Errorf("cannot check a tombstone, which %s=%s would ignore: %w",
+			tombstonesProperty, ignoreSetting, err)
 	}
 	for _, t := range tables {
 		isNew := r.Origin.Offset >= s.storedOffset(t, r.Origin.TopicPartition)

@@ -78,7 +78,11 @@ func (r configRule) changes(from, remote []configEntry) (changes []configChange)
 		case e.ReadOnly, e.IsSensitive, r.excluded(e.Name):
 		case r.sourceRetention && decidesRetention(e.Name) && isInherited && e.Value != nil:
 			if !hasEffectiveValue(remote, e) {
-				changes = append(changes, configChange{Name: e.Name, Op: kmsg.IncrementalAlterConfigOpSet, Value: e.Value})
+				changes = append(changes, configChange{
+					Name:  e.Name,
+					Op:    kmsg.IncrementalAlterConfigOpSet,
+					Value: e.Value,
+				})
 			}
 		case e.Source == kmsg.ConfigSourceStaticBrokerConfig:
 		case e.Value == nil, isKafkasDefault(e) && !r.sourceDefaults:

@@ -33,7 +33,9 @@ func earlierConverters() connect.EarlierDefault {
 		Property: workerConvertersProperty,
 		Value:    "true",
 		Applies: func(cfg connect.Config) bool {
-			return slices.ContainsFunc(converterProperties(), func(name string) bool { return cfg.Original()[name] == "" })
+			return slices.ContainsFunc(converterProperties(), func(name string) bool {
+				return cfg.Original()[name] == ""
+			})
 		},
 		Risk: "the worker's converters may change the bytes of its records",
 	}

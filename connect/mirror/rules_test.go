@@ -292,13 +292,22 @@ func TestCopiesKeepRecordsAsLongAsTheirSource(t *testing.T) {
 		from, remote []configEntry
 		want         string
 	}{
-		"a new copy":             {from: forEver, want: "-1"},
-		"an existing copy":       {from: forEver, remote: week, want: "-1"},
-		"a synced copy":          {from: forEver, remote: entry("-1", kmsg.ConfigSourceDynamicTopicConfig)},
-		"a shorter default":      {from: week, remote: entry("1", kmsg.ConfigSourceStaticBrokerConfig), want: "604800000"},
-		"the same default":       {from: week, remote: week},
-		"a new default copy":     {from: week},
-		"the source's defaults":  {props: []string{"use.defaults.from=source"}, from: forEver, remote: week, want: "-1"},
+		"a new copy":       {from: forEver, want: "-1"},
+		"an existing copy": {from: forEver, remote: week, want: "-1"},
+		"a synced copy":    {from: forEver, remote: entry("-1", kmsg.ConfigSourceDynamicTopicConfig)},
+		"a shorter default": {
+			from:   week,
+			remote: entry("1", kmsg.ConfigSourceStaticBrokerConfig),
+			want:   "604800000",
+		},
+		"the same default":   {from: week, remote: week},
+		"a new default copy": {from: week},
+		"the source's defaults": {
+			props:  []string{"use.defaults.from=source"},
+			from:   forEver,
+			remote: week,
+			want:   "-1",
+		},
 		"the target's, by order": {props: []string{"use.defaults.from=target"}, from: forEver, remote: week},
 		"an excluded config":     {props: []string{"config.properties.exclude=ret.*"}, from: forEver, remote: week},
 	} {

@@ -21,7 +21,10 @@ var repeatedReads = []struct {
 	{1, `WITH u AS (SELECT DISTINCT k, at % 7 AS d FROM t), v AS (SELECT k, min(d) AS d FROM u GROUP BY k)
 		SELECT u.k, u.d, v.d, w.d FROM u JOIN v ON u.k = v.k JOIN v w ON w.k <> u.k`},
 	// The copies get different conditions, or compute different columns.
-	{1, `WITH u AS (SELECT k, count(*) AS n FROM t GROUP BY k) SELECT a.n, b.n FROM u a, u b WHERE a.k = 0 AND b.k = 1`},
+	{
+		1,
+		`WITH u AS (SELECT k, count(*) AS n FROM t GROUP BY k) SELECT a.n, b.n FROM u a, u b WHERE a.k = 0 AND b.k = 1`,
+	},
 	{1, `WITH u AS (SELECT k, sum(6 / (id + 1)) AS m, sum(60 / (id + 1)) AS n FROM t GROUP BY k)
 		SELECT a.m, b.n FROM u a JOIN u b ON a.k = b.k`},
 	{1, `WITH u AS (SELECT x.k, count(*) AS n FROM t x JOIN t y ON x.at = y.id GROUP BY 1)

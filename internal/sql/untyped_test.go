@@ -263,7 +263,10 @@ func problemCases() map[string][]problemCase {
 			message: "in _key",
 		}},
 		"viewChange": {{
-			data:    withRecord(&kgo.Record{Value: []byte(`{"v":2}`), Headers: []kgo.RecordHeader{{Key: "ottla.view"}}}),
+			data: withRecord(&kgo.Record{
+				Value:   []byte(`{"v":2}`),
+				Headers: []kgo.RecordHeader{{Key: "ottla.view"}},
+			}),
 			query:   sum,
 			message: "changes of a materialized view",
 		}},
@@ -418,7 +421,11 @@ func TestASubqueryMatchesANumberWithItsText(t *testing.T) {
 		{mixed, `SELECT count(*) FROM t x WHERE EXISTS (SELECT 1` + from, "4"},
 		{mixed, `SELECT sum((SELECT count(*)` + from + `) FROM t x`, "6"},
 		{`5 "5" 6`, `SELECT sum((SELECT count(*) FROM t y WHERE y._offset + 4 < x.v)) FROM t x`, "4"},
-		{`5 "5"`, `SELECT sum((SELECT y._offset FROM t y WHERE y._offset < x.v ORDER BY 1 DESC LIMIT 1)) FROM t x`, "2"},
+		{
+			`5 "5"`,
+			`SELECT sum((SELECT y._offset FROM t y WHERE y._offset < x.v ORDER BY 1 DESC LIMIT 1)) FROM t x`,
+			"2",
+		},
 		{`5 "5"`, `SELECT DISTINCT c FROM t x, LATERAL (SELECT x.v AS c FROM t y WHERE y._offset < x.v) q`, ""},
 		{versions, `SELECT count(*) FROM t WHERE v IN (SELECT v FROM t WHERE _offset < 2)`, "2"},
 		{`5 "5.0"`, `SELECT count(*) FROM t WHERE v IN (SELECT v FROM t)`, ""},

@@ -122,7 +122,8 @@ func (p *preflight) checkChange(
 		return nil
 	}
 	changed := fmt.Sprintf("%s: %s has changed: %s", c.At, c.Label(), change.What)
-	accept := fmt.Sprintf("if the old data is right for the program as it is, add %q to Config.AcceptChanges", acceptance)
+	accept := fmt.Sprintf("if the old data is right for the program as it is, add %q to Config.AcceptChanges",
+		acceptance)
 	switch found, err := p.holdsData(ctx, p.conn, p.plan.Topics[topic].Name); {
 	case err != nil:
 		return err

@@ -252,7 +252,8 @@ func (s *Session) transactionalProducer(ctx context.Context, limit time.Duration
 func cannotBegin(err error) error {
 	if errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
 		return sqlstate.Errorf(sqlstate.InsufficientPrivilege,
-			"permission denied: writing rows needs Write on the transactional IDs that start with %s", transactionalPrefix)
+			"permission denied: writing rows needs Write on the transactional IDs that start with %s",
+			transactionalPrefix)
 	}
 	return fmt.Errorf("cannot begin a transaction: %w", admin.Unshard(err))
 }

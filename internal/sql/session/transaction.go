@@ -217,7 +217,8 @@ func (t *Transaction) checkViews(q *sql.Query) error {
 		return nil
 	}
 	return sqlstate.Errorf(sqlstate.ActiveTransaction,
-		"cannot read the materialized view %s before COMMIT, because it lacks the rows of this transaction", q.Views()[0])
+		"cannot read the materialized view %s before COMMIT, because it lacks the rows of this transaction",
+		q.Views()[0])
 }
 
 // Savepoint returns the present state.
