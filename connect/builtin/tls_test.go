@@ -95,7 +95,7 @@ func TestExistingConnectorsKeepTheirTLSMode(t *testing.T) {
 			found := map[string]string{}
 			cfg, _ := d.Connector.Config.Parse(config)
 			for _, earlier := range d.Connector.EarlierDefaults {
-				if earlier.Applies(cfg) {
+				if earlier.Property == d.Unverified[0] && earlier.Applies(cfg) {
 					found[earlier.Property] = earlier.Value
 				}
 			}
