@@ -57,8 +57,8 @@ func (f *field) storesAsWritten(literal string) bool {
 	case kindDate, kindDateTime:
 		// A longer literal may have a fraction or a time zone. ddl.Now stands for CURRENT_TIMESTAMP.
 		isPlain := len(literal) == len(time.DateOnly) || len(literal) == len(time.DateTime)
-		_, err := parseCivil(literal)
-		return err == nil && literal != ddl.Now && isPlain
+		c, err := parseCivil(literal)
+		return err == nil && !c.isZero() && literal != ddl.Now && isPlain
 	default:
 		return false
 	}

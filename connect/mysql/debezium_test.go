@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -161,7 +162,7 @@ func stable(r *kgo.Record) string {
 	}
 	text := fmt.Sprintf("%s\n%s\n", r.Key, value)
 	for _, h := range r.Headers {
-		if h.Key != cdc.OldValuesHeader { // Debezium has none
+		if h.Key != cdc.OldValuesHeader && h.Key != exactvalue.Header { // Debezium has neither
 			text += h.Key + "=" + string(h.Value) + ";"
 		}
 	}

@@ -24,7 +24,7 @@
 //	incremental snapshot  incremental*.go, signal.go
 //	the binary log        binlog.go, events.go, stream.go, xa*.go
 //	change events         changes.go, source_block.go, invalid_rows.go
-//	values                rows.go, types.go, temporal.go, json.go, charset*.go, enum_labels.go
+//	values                rows.go, types.go, temporal.go, exact.go, json.go, charset*.go, enum_labels.go
 //	table definitions     table*.go, schemachange.go, added_columns.go, keycheck.go
 //	schema history        history*.go
 //	captured tables       added_tables.go, followed_tables.go, skipped_tables.go

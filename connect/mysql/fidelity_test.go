@@ -269,10 +269,14 @@ func reportsInexactValues(d *database) {
 	d.expectFailure("column day: inexact value: a date with a zero month or day")
 	delete(d.config, convertingProperty)
 	source := d.start()
-	if got := summary(source.Next()); !strings.Contains(got, "18446744073709551615") {
+	record := source.Next()
+	if got := summary(record); !strings.Contains(got, "18446744073709551615") {
 		d.Errorf("got %s", got)
 	}
-	d.awaitWarning("column inexact.t.day: a date with a zero month or day")
+	const exact = `[{"path":["value","after","day"],"text":"0000-00-00"}]`
+	if got := record.Headers[len(record.Headers)-1].Value; got != exact {
+		d.Errorf("got the header %v, want %s", got, exact)
+	}
 }
 
 func truncatesKeylessTableBeforeItsSecondReading(d *database) {

@@ -38,22 +38,23 @@ func (d *database) expectNoWarnings() {
 }
 
 func goesOnAtChangedValues(d *database) {
-	d.exec("CREATE TABLE t (id int PRIMARY KEY, n bigint unsigned NOT NULL, day date)",
-		"INSERT INTO t VALUES (1, 1, NULL)")
+	d.exec("CREATE TABLE t (id int PRIMARY KEY, n date NOT NULL, day date)",
+		"INSERT INTO t VALUES (1, '1970-01-02', NULL)")
+	d.config["message.key.columns"] = "changed_values.t:id,n,day" // a key has no exact values
 	d.enableSignals(1)
 	delete(d.config, "snapshot.include.collection.list")
 	delete(d.config, "skipped.operations")
 	d.offsets = nil
 	d.expect("ready r [1]", "t r [1 1 <nil>] last")
 	d.exec("SET sql_mode = 'ALLOW_INVALID_DATES'",
-		"INSERT INTO t VALUES (2, 18446744073709551615, '2023-02-30'), (3, 1, NULL)")
-	d.oneByOne("t c [2 -1 <nil>]", "t c [3 1 <nil>]")
-	d.awaitWarning("column changed_values.t.n: a BIGINT UNSIGNED from 2^63 on is negative")
+		"INSERT INTO t VALUES (2, '0000-00-00', '2023-02-30'), (3, '1970-01-02', NULL)")
+	d.oneByOne("t c [2 0 <nil>]", "t c [3 1 <nil>]")
+	d.awaitWarning("column changed_values.t.n: a date with a zero month or day")
 	d.awaitWarning("column changed_values.t.day: a value became null")
 
 	// A snapshot ends the warning of the column that it reads without a fault.
-	d.exec("UPDATE t SET n = 2, day = '1970-01-02' WHERE id = 2")
-	d.expect("t u [2 2 1]")
+	d.exec("UPDATE t SET n = '1970-01-03', day = '1970-01-02' WHERE id = 2")
+	d.expect("t d [2 0 <nil>]", "t tombstone", "t c [2 2 1]")
 	d.exec("SET sql_mode = 'ALLOW_INVALID_DATES'", "UPDATE t SET day = '2023-02-30' WHERE id = 3")
 	d.expect("t u [3 1 <nil>]")
 	d.exec(d.execute("t"))

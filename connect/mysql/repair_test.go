@@ -427,9 +427,10 @@ func repairsWhatStatementsReach(p *pipeline) {
 	}
 }
 
-// A connector with exact values replaces none until its configuration asks for that.
+// A key has no exact values. A connector with ottla.exact.values replaces none until its configuration asks for that.
 func suspendsAtInexactValues(p *pipeline) {
 	p.config["ottla.exact.values"] = "true"
+	p.config["message.key.columns"] = "inexact.(a_zero|c_null|d_row):id,day"
 	p.create("good")
 	p.exec("SET sql_mode = 'ALLOW_INVALID_DATES'",
 		"CREATE TABLE a_zero (id int PRIMARY KEY, day date); INSERT INTO a_zero VALUES (1, '0000-00-00')",
@@ -441,9 +442,8 @@ func suspendsAtInexactValues(p *pipeline) {
 		"INSERT INTO c_null VALUES (1, '2023-02-30'); INSERT INTO d_row VALUES (1, '2023-02-30')",
 		"DELETE FROM good WHERE id = 1")
 	p.awaitEqual("good")
-	p.awaitTables("inexact.a_zero suspended", "inexact.b_wide suspended", "inexact.c_null suspended",
-		"inexact.d_row suspended")
-	if len(p.rows) != 1 {
+	p.awaitTables("inexact.a_zero suspended", "inexact.c_null suspended", "inexact.d_row suspended")
+	if len(p.rows) != 2 { // good and b_wide
 		p.Errorf("the topics have %v", p.rows)
 	}
 

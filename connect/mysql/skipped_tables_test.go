@@ -111,7 +111,7 @@ func convertsValuesAndIgnoresHeartbeats(p *pipeline) {
 	p.exec("CREATE TABLE mysql.heartbeat (id int PRIMARY KEY, n int); SET binlog_format = STATEMENT",
 		"INSERT INTO mysql.heartbeat(id, n) VALUE(1, 1) ON DUPLICATE KEY UPDATE n = 2",
 		"SET binlog_format = ROW, sql_mode = ''",
-		"CREATE TABLE zero (id int PRIMARY KEY, day date); INSERT INTO zero VALUES (1, '0000-00-00')")
+		"CREATE TABLE zero (id int, day date, PRIMARY KEY (id, day)); INSERT INTO zero VALUES (1, '0000-00-00')")
 	if warnings := p.awaitStatusWarning("column shop.zero.day"); strings.Contains(warnings, statementWarning) {
 		p.Errorf("the warnings are %s", warnings)
 	}

@@ -125,14 +125,23 @@ func (f *field) year(y int) int {
 var errZeroDate = errors.New("a date with a zero month or day does not exist, and can only be written as null, or in " +
 	"a NOT NULL column as the default or 1970; update such rows")
 
-// civil converts a DATE, DATETIME or TIMESTAMP. If the configuration accepts a substitute for a zero date, the result
-// is null, or in a NOT NULL column the default, or else 1970-01-01.
+// civil converts a DATE, DATETIME or TIMESTAMP.
 func (f *field) civil(c civil) (any, error) {
-	if c.isZero() {
+	if c.isZero() && !f.carries() {
 		if err := f.approximate(errZeroDate); err != nil {
 			return nil, err
 		}
 	}
+	value, err := f.existingDate(c)
+	if (err != nil || c.isZero()) && f.carries() {
+		return f.exactDate(c), nil
+	}
+	return value, err
+}
+
+// existingDate is civil without exact values. A zero date becomes null, or in a NOT NULL column the default, or else
+// 1970-01-01.
+func (f *field) existingDate(c civil) (any, error) {
 	switch {
 	case !c.isZero():
 		c.year = f.year(c.year)
@@ -192,6 +201,9 @@ func (f *field) duration(micros int64) (any, error) {
 		return micros * 1000, nil
 	case "connect", "isostring":
 		if micros < 0 || micros >= microsPerDay {
+			if f.carries() {
+				return f.exactDuration(micros), nil
+			}
 			return nil, fmt.Errorf("the time is not a time of day, which time.precision.mode=%s needs", f.times)
 		}
 		t := time.UnixMicro(micros).UTC()

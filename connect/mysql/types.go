@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 	"ottla.dev/ottla/internal/data/change"
@@ -55,6 +56,7 @@ type typeMapper struct {
 	preciseUnsigned, adjust   bool
 	placeholder               []byte
 	acceptsWrapped            bool // the user has chosen that BIGINT UNSIGNED wraps around
+	carriesExact              bool // see cdc.CarriesExact
 }
 
 func newTypeMapper(cfg connect.Config) (typeMapper, error) {
@@ -67,6 +69,7 @@ func newTypeMapper(cfg connect.Config) (typeMapper, error) {
 		adjust:          cfg.Bool("enable.time.adjuster"),
 		placeholder:     []byte(placeholder.Text),
 		acceptsWrapped:  cfg.IsSet("bigint.unsigned.handling.mode"),
+		carriesExact:    cdc.CarriesExact(cfg),
 	}, err
 }
 
@@ -254,10 +257,13 @@ func (f *field) readLabels() string {
 var errWrapped = errors.New("a BIGINT UNSIGNED from 2^63 on is negative as an int64; set " +
 	"bigint.unsigned.handling.mode=precise to keep it, or long to accept that")
 
-// rowInteger converts an integer of a row. Unlike integer, it warns or fails if a BIGINT UNSIGNED overflows an int64.
+// rowInteger converts an integer of a row. Unlike integer, it notices a BIGINT UNSIGNED that overflows an int64.
 func (f *field) rowInteger(n int64) (any, error) {
 	wrapped := n < 0 && f.unsigned && f.kind == kindInteger && f.schema.Type == connect.TypeInt64
 	if wrapped && !f.acceptsWrapped {
+		if f.carriesExact { // also in a key, because no other value has this stand-in
+			return wrappedInteger(n), nil
+		}
 		if err := f.approximate(errWrapped); err != nil {
 			return nil, err
 		}
@@ -456,7 +462,7 @@ func (f *field) parseDefault(text string) any {
 	if err != nil {
 		return nil
 	}
-	return value
+	return exactvalue.StandIn(value)
 }
 
 func bigEndian(b []byte) (n uint64) {

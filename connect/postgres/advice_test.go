@@ -49,6 +49,7 @@ func keylessTables(d *database) {
 }
 
 func staleWarnings(d *database) {
+	d.config[unknownsProperty] = "false"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE gone (n int, q tsquery); INSERT INTO gone VALUES (1)",
 		"CREATE PUBLICATION stale_warnings FOR TABLE t, gone")
 	d.config["publication.autocreate.mode"] = "filtered"

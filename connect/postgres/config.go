@@ -251,23 +251,27 @@ func recordProperties() connect.ConfigDef {
 			Doc:     "The scale of values of the type money.",
 		},
 		{
-			Name:    "include.unknown.datatypes",
+			Name:    unknownsProperty,
 			Type:    connect.PropertyBoolean,
 			Default: "false",
-			Doc:     "Whether columns of unknown types are the bytes of their text. Otherwise they are left out, with a warning.",
+			Doc: "Whether columns of unknown types are the bytes of their text, or are left out, as by Debezium. " +
+				"If this is not set, they are strings.",
+			UnsetDiffers: true,
 		},
 		{
 			Name:    unknownsAsTextProperty,
 			Type:    connect.PropertyBoolean,
-			Default: "false",
-			Doc:     "Whether such columns, and arrays that would be left out, are strings with PostgreSQL's text instead.",
+			Default: "true",
+			Doc: "Whether such columns, and arrays that would be left out, are strings with PostgreSQL's text instead. " +
+				"If this is not set, it is true unless `" + unknownsProperty + "` is set.",
+			UnsetDiffers: true,
 		},
 		{
 			Name:    verbatimProperty,
 			Type:    connect.PropertyBoolean,
 			Default: "false",
 			Doc: "Whether a timetz keeps its offset, a numeric its trailing zeros, and a varbit its leading zeros, " +
-				"as a string of digits. Debezium drops all three.",
+				"as a string of digits, in the field itself. Otherwise only the exact value has them.",
 		},
 		{
 			Name:    "unavailable.value.placeholder",

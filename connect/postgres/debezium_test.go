@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -77,7 +78,7 @@ func compareRecords(t *testing.T, pg *testbed.Postgres, java, ours side) {
 				settings[convertingProperty] = "warn"
 				settings["ottla.divergence.handling.mode"] = "warn"
 				settings[autocreateProperty] = "all_tables"
-				settings["interval.handling.mode"] = "numeric"
+				settings[unknownsAsTextProperty] = "false"
 				settings["value.converter"] = "org.apache.kafka.connect.json.JsonConverter"
 				settings["value.converter.replace.null.with.default"] = "true"
 			}
@@ -118,7 +119,7 @@ func compareRecords(t *testing.T, pg *testbed.Postgres, java, ours side) {
 func stable(r *kgo.Record) string {
 	text := fmt.Sprintf("%s\n%s\n", r.Key, r.Value)
 	for _, h := range r.Headers {
-		if h.Key != cdc.OldValuesHeader { // Debezium has none
+		if h.Key != cdc.OldValuesHeader && h.Key != exactvalue.Header { // Debezium has neither
 			text += h.Key + "=" + string(h.Value) + ";"
 		}
 	}

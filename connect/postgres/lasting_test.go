@@ -73,12 +73,11 @@ func changedValues(d *database) {
 	d.config["event.processing.failure.handling.mode"] = "fail" // Debezium's default, which is about whole rows
 	offsets := d.oneByOne(nil, "other r [1] last")
 	d.exec("INSERT INTO t VALUES ('NaN', 'Infinity', '1 month', '{NaN}')", "INSERT INTO other VALUES (2)")
-	offsets = d.oneByOne(offsets, "t c [null, null, 2629800000000, [null]]", "other c [2]")
+	offsets = d.oneByOne(offsets, "t c [null, null, 2629800000000, [null]] n=Infinity span=1 mon list={NaN}",
+		"other c [2]")
+	// Only the key column has no exact value.
 	offsets = d.expectWarnings(offsets,
-		"public.t.code are replaced with null: NaN and infinity have no decimal value; set decimal.handling.mode",
-		"public.t.n are replaced with null",
-		"public.t.span are replaced with approximations",
-		"public.t.list are replaced with null elements")
+		"public.t.code are replaced with null: NaN and infinity have no decimal value; set decimal.handling.mode")
 
 	d.config[convertingProperty] = "skip"
 	offsets = d.expectWarnings(offsets)
@@ -91,6 +90,8 @@ func repairedValue(d *database) {
 	d.exec(signalTable, "CREATE TABLE t (id int PRIMARY KEY, n numeric(3)); INSERT INTO t VALUES (1, 'NaN'), (2, 2)")
 	d.config["signal.data.collection"] = "public.signals"
 	d.config["skipped.operations"] = "c"
+	d.config["message.key.columns"] = "public.t:id,n" // a key has no exact values
+	d.exec("ALTER TABLE t REPLICA IDENTITY FULL")
 	offsets := d.expectWarnings(d.oneByOne(nil, "t r [1, null] first", "t r [2, 2] last"), warning)
 	readAgain := func(data string, want ...string) {
 		d.exec(signalSQL("execute-snapshot", `{"data-collections": ["public.t"]`+data+`}`))

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -102,6 +103,12 @@ func brief(r connect.SourceRecord) string {
 			text += " " + string(convert.AppendString(nil, row.Values))
 		}
 	}
+	_ = exactvalue.Replace(&r.Record, func(f exactvalue.Field) (any, error) {
+		if !f.Equivalent {
+			text += " " + f.Name() + "=" + f.Text
+		}
+		return nil, nil
+	})
 	if source, _ := v.Get("source").(*connect.Struct); source.Get("snapshot") != cdc.SnapshotFalse {
 		text += fmt.Sprint(" ", source.Get("snapshot"))
 	}
@@ -391,11 +398,10 @@ func badValue(d *database) {
 	d.config[convertingProperty] = "fail"
 	d.fails(nil, "row 1 of the snapshot of public.t: column a: arrays with more than one dimension")
 	delete(d.config, convertingProperty)
-	d.expect(d.start(nil), "t r [1, null] last")
-	d.awaitWarning("values of column public.t.a are replaced with null")
+	d.expect(d.start(nil), "t r [1, null] a={{1},{2}} last")
 }
 
-// A configuration can ask to fail where the defaults write null for NaN, and 30.4375 days for a month.
+// A configuration can ask to fail where the defaults write stand-ins: null for NaN, and 30.4375 days for a month.
 func inexactValues(d *database) {
 	d.config[convertingProperty] = "fail"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, n numeric(5,2), free numeric[], span interval)",
@@ -417,9 +423,7 @@ func inexactValues(d *database) {
 	offsets = d.fails(offsets, "column free: NaN and infinity")
 	delete(d.config, convertingProperty)
 	d.config["errors.tolerance"] = "all" // which must not lose the whole row
-	d.expect(d.start(offsets), "t c [4, null, null, 2629800000000]")
-	d.awaitWarning("public.t.span are replaced with approximations")
-	d.awaitWarning("public.t.free are replaced with null")
+	d.expect(d.start(offsets), "t c [4, null, null, 2629800000000] free={Infinity} span=1 mon")
 }
 
 // Debezium writes null for a large value that an update has not changed, if it is no text or bytes.

@@ -191,8 +191,8 @@ func TestSmokeRequestedRepairs(t *testing.T) {
 	r := newRepairRig(t, `CREATE TABLE t (id int PRIMARY KEY, amount int); INSERT INTO t VALUES (1, 5), (2, 6);
 		CREATE TABLE empty (id int PRIMARY KEY);
 		CREATE TABLE keyless (id int); ALTER TABLE keyless REPLICA IDENTITY FULL; INSERT INTO keyless VALUES (1);
-		CREATE TABLE bad (id int PRIMARY KEY, n numeric(3) NOT NULL)`,
-		map[string]string{"ottla.repair.mode": "manual"})
+		CREATE TABLE bad (id int, n numeric(3), PRIMARY KEY (id, n))`,
+		map[string]string{"ottla.repair.mode": "manual", unknownsAsTextProperty: "false"})
 	r.expectEqual("t")
 	r.exec("ALTER TABLE empty ADD n int DEFAULT 1", "ALTER TABLE t ALTER amount TYPE bigint USING amount * 100",
 		"INSERT INTO t VALUES (3, 700)")
@@ -256,23 +256,25 @@ func TestSmokeWrongRecordsAreRepairedOrNotWritten(t *testing.T) {
 		ALTER TABLE shifted REPLICA IDENTITY FULL; ALTER TABLE replaced REPLICA IDENTITY FULL;
 		ALTER TABLE moved REPLICA IDENTITY FULL; INSERT INTO shifted VALUES (1, 1), (2, 2);
 		INSERT INTO replaced VALUES (1, 1); INSERT INTO moved VALUES (1, 1), (2, 2);
-		CREATE TABLE early (id int PRIMARY KEY, span interval); INSERT INTO early VALUES (1, '1 month');
+		CREATE TABLE early (id int PRIMARY KEY, n numeric); INSERT INTO early VALUES (1, 'NaN');
 		CREATE TABLE late (id int PRIMARY KEY, n numeric);
+		ALTER TABLE early REPLICA IDENTITY FULL; ALTER TABLE late REPLICA IDENTITY FULL;
 		CREATE TABLE coded (id int PRIMARY KEY, code int NOT NULL); INSERT INTO coded VALUES (1, 0), (2, 7);
 		CREATE TABLE "заказы" (id int PRIMARY KEY); INSERT INTO "заказы" VALUES (1);
 		CREATE TABLE "товары" (id int PRIMARY KEY); INSERT INTO "товары" VALUES (2)`,
 		map[string]string{
-			"message.key.columns": "public.coded:code", "errors.tolerance": "all", "ottla.exact.values": "true",
+			"message.key.columns": "public.coded:code;public.(early|late):id,n", // a key has no exact values
+			"errors.tolerance":    "all", "ottla.exact.values": "true",
 		})
 	r.exec("INSERT INTO late VALUES (1, 'NaN')", "DELETE FROM coded WHERE id = 2", "UPDATE moved SET id = id + 10")
 	for _, want := range []string{
-		"public.early is suspended: cannot convert row 1 of the snapshot of public.early: column span",
+		"public.early is suspended: cannot convert row 1 of the snapshot of public.early: column n",
 		"public.late is suspended: cannot convert the change of public.late",
 		"public.coded is suspended: the replica identity of public.coded lacks a key column",
 	} {
 		r.expectStatus(want)
 	}
-	r.exec("UPDATE early SET span = NULL", "UPDATE late SET n = NULL", "ALTER TABLE coded REPLICA IDENTITY FULL",
+	r.exec("UPDATE early SET n = NULL", "UPDATE late SET n = NULL", "ALTER TABLE coded REPLICA IDENTITY FULL",
 		"UPDATE shifted SET id = id + 1",
 		"BEGIN; INSERT INTO replaced VALUES (1, 2); DELETE FROM replaced WHERE n = 1; COMMIT",
 		"INSERT INTO moved VALUES (3, 3)")

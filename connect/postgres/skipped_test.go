@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/test/suite"
@@ -174,14 +175,17 @@ func TestSmokeRowsThatAPolicyHidAreMissedUntilTheirRepair(t *testing.T) {
 func TestSmokeDebeziumsDefaultsConvertValues(t *testing.T) {
 	r := newRepairRig(t, `CREATE TABLE t (id int PRIMARY KEY, span interval, n numeric, d numeric(3) NOT NULL DEFAULT 1,
 		spans interval[]); INSERT INTO t VALUES (1, '1 month', 'NaN', 'NaN', '{1 day}')`,
-		map[string]string{unknownsAsTextProperty: "true"})
+		nil)
 	const want = `[map[d:AQ== id:1 n:<nil> span:2.6298e+12 spans:{"1 day"}]]`
-	testbed.Consume(t, r.bootstrap, "p.public.t", 1)
+	record := testbed.Consume(t, r.bootstrap, "p.public.t", 1)[0]
 	if rows, _ := r.replay("t"); fmt.Sprint(rows) != want {
 		t.Errorf("got %s, want %s", rows, want)
 	}
+	const exact = `[{"path":["value","after","span"],"text":"1 mon"},{"path":["value","after","n"],"text":"NaN"},` +
+		`{"path":["value","after","d"],"text":"NaN"}]`
+	if got := record.Headers[len(record.Headers)-1]; got.Key != exactvalue.Header || string(got.Value) != exact {
+		t.Errorf("got the header %s=%s, want %s", got.Key, got.Value, exact)
+	}
 	r.behind()
-	r.expectStatus("[] [values of column public.t.span are replaced with approximations")
-	r.expectStatus("public.t.n are replaced with null")
-	r.expectStatus("public.t.d are replaced with the column's default")
+	r.expectStatus("[] []")
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
@@ -16,7 +17,7 @@ import (
 // and the stream share it, so a row looks the same in both.
 //
 // Some values do not fit their schema, such as NaN in a decimal field. decode then substitutes null, a default or an
-// approximation and adds a warning, unless the connector's policy demands an error.
+// approximation, and keeps the text as the exact value. That does not help in a key, where the connector's policy decides.
 
 // table is one version of a table, with a decoder for each column.
 type table struct {
@@ -38,6 +39,7 @@ type column struct {
 	unavailable any             // stands for a TOASTed value that was not sent
 	labels      map[string]bool // of an enum
 
+	carriesExact     bool // see cdc.CarriesExact
 	lacksPlaceholder bool // unavailable is null or zero, which consumers cannot tell from a real value
 }
 
@@ -87,7 +89,7 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		if described[i].Schema == nil && t.IncludesColumn(rel.id, a.name) {
 			conditions = append(conditions, fmt.Sprintf(
 				"column %s.%s is left out, because its type %s is not supported; "+
-					"set include.unknown.datatypes=true, or add it to column.exclude.list", rel.id, a.name, typ.name))
+					"set %s=true, or add it to column.exclude.list", rel.id, a.name, typ.name, unknownsAsTextProperty))
 		}
 		if t.IncludesColumn(rel.id, a.name) && t.losesNull(described[i].Schema) {
 			conditions = append(conditions, fmt.Sprintf(
@@ -201,7 +203,7 @@ func (t *table) decode(text *tuple) ([]any, error) {
 		if row[i], err = c.decode(value); err == nil {
 			continue
 		}
-		if row[i], err = t.replacement(i, row[i], err); err != nil {
+		if row[i], err = t.replacement(i, value, row[i], err); err != nil {
 			return nil, fmt.Errorf("column %s: %w", t.relation.columns[i].name, err)
 		}
 	}
@@ -227,8 +229,11 @@ func (t *table) omitsValues(row *tuple) bool {
 }
 
 // replacement returns the substitute for a value that failed to decode, or an error if no substitute is allowed.
-func (t *table) replacement(column int, decoded any, cause error) (any, error) {
+func (t *table) replacement(column int, text []byte, decoded any, cause error) (any, error) {
 	required := t.columns[column].required
+	inKey := slices.Contains(t.KeyColumns, column)
+	// Null or zero in a key would be the key of other rows too.
+	carries := t.columns[column].carriesExact && (!inKey || errors.Is(cause, errMonths))
 	notFinite := errors.Is(cause, errNotFinite)
 	var value any
 	replacement := "null"
@@ -242,13 +247,18 @@ func (t *table) replacement(column int, decoded any, cause error) (any, error) {
 	case notFinite && required && decoded != nil: // a NOT NULL array can still have null elements
 		value = decoded
 		replacement = "null elements"
-	case required && t.columns[column].fallback != nil && !slices.Contains(t.KeyColumns, column):
+	case required && t.columns[column].fallback != nil && !inKey:
 		// Debezium leaves the field unset, and Connect then writes the default. Without a default, Debezium's task
 		// fails.
 		value = t.columns[column].fallback
 		replacement = "the column's default"
-	case required, !notFinite && slices.Contains(t.KeyColumns, column):
+	case required && carries:
+		value = t.columns[column].missing
+	case required, !notFinite && inKey:
 		return nil, cause
+	}
+	if carries {
+		return exactvalue.Value{StandIn: value, Text: string(text)}, nil
 	}
 	if err := t.accept(t.relation.columns[column].name, replacement, cause); err != nil {
 		return nil, err

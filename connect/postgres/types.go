@@ -19,6 +19,7 @@ import (
 // consumers and registered schemas depend on it.
 
 const (
+	unknownsProperty       = "include.unknown.datatypes"
 	unknownsAsTextProperty = "ottla.unknown.datatypes.as.text"
 	verbatimProperty       = "ottla.verbatim.values"
 )
@@ -37,11 +38,24 @@ type codec struct {
 	unavailable any
 }
 
+// earlierUnknowns keeps the schemas of the topics from which columns of unknown types were left out.
+func earlierUnknowns() connect.EarlierDefault {
+	return connect.EarlierDefault{
+		Version:  1,
+		Property: unknownsAsTextProperty,
+		Value:    "false",
+		Applies:  func(cfg connect.Config) bool { return !cfg.IsSet(unknownsProperty) },
+		Risk:     "records lack the columns of types that Debezium does not know, such as composite types",
+	}
+}
+
 // typeMapper has the properties that decide how types are mapped.
 type typeMapper struct {
 	decimals, binaries, times         string
 	hstoreMap, intervalText, unknowns bool
 	unknownsAsText                    bool
+	statesUnknowns                    bool // the user has chosen what becomes of unknown types
+	carriesExact                      bool // see cdc.CarriesExact
 	verbatim                          bool // values keep what Debezium's forms of them drop
 	keepsMonths                       bool // approximating an interval's months is reported, unless the user chose the mode
 	moneyScale                        int
@@ -51,6 +65,7 @@ type typeMapper struct {
 
 func newTypeMapper(cfg connect.Config) (typeMapper, error) {
 	placeholder, err := change.ParsePlaceholder(cfg.String("unavailable.value.placeholder"))
+	asText := cfg.Bool(unknownsAsTextProperty) && (cfg.IsSet(unknownsAsTextProperty) || !cfg.IsSet(unknownsProperty))
 	return typeMapper{
 		decimals:        cfg.String("decimal.handling.mode"),
 		binaries:        cfg.String("binary.handling.mode"),
@@ -58,8 +73,10 @@ func newTypeMapper(cfg connect.Config) (typeMapper, error) {
 		hstoreMap:       cfg.String("hstore.handling.mode") == "map",
 		intervalText:    cfg.String("interval.handling.mode") == "string",
 		keepsMonths:     !cfg.IsSet("interval.handling.mode"),
-		unknowns:        cfg.Bool("include.unknown.datatypes") && !cfg.Bool(unknownsAsTextProperty),
-		unknownsAsText:  cfg.Bool(unknownsAsTextProperty),
+		unknowns:        cfg.Bool(unknownsProperty) && !asText,
+		unknownsAsText:  asText,
+		statesUnknowns:  cfg.IsSet(unknownsAsTextProperty),
+		carriesExact:    cdc.CarriesExact(cfg),
 		verbatim:        cfg.Bool(verbatimProperty),
 		moneyScale:      int(cfg.Int("money.fraction.digits")),
 		placeholder:     placeholder.Text,
@@ -93,8 +110,12 @@ func (m typeMapper) column(a attribute, declared *dataType, streamed bool) (cdc.
 	}
 	d.Length, d.Scale = size(typ, typmod, streamed)
 	c := m.codec(typ, typmod)
+	var test lossTest
 	if c.schema == nil && m.unknownsAsText { // an array stays one text, which PostgreSQL accepts for its type
 		c = m.text(plain(connect.TypeString))
+		d.Extra = !m.statesUnknowns
+	} else if m.carriesExact {
+		test = m.lossTest(typ, typmod)
 	}
 	if c.schema == nil {
 		return d, column{}
@@ -105,7 +126,8 @@ func (m typeMapper) column(a attribute, declared *dataType, streamed bool) (cdc.
 	d.Schema.Optional = !a.notNull
 	d.Schema.Default = m.defaultValue(a.expression, declared, c)
 	d.ComputedDefault = !m.constant.MatchString(a.expression)
-	result := column{decode: c.decode, required: a.notNull, unavailable: c.unavailable}
+	result := column{decode: test.withExactValues(c.decode), required: a.notNull, unavailable: c.unavailable}
+	result.carriesExact = m.carriesExact
 	result.lacksPlaceholder = c.unavailable == nil
 	// A required field needs a value even if the server sends none, as for the non-key columns of a deleted row.
 	if a.notNull {

@@ -177,6 +177,7 @@ func (e *Emitter) delete(ctx context.Context, c *Change, key, before any, header
 	if key != nil {
 		r.KeySchema = c.Table.Key
 	}
+	detachExact(c, &r)
 	return e.emitRow(ctx, c, r, tombstone)
 }
 
@@ -223,6 +224,7 @@ func (e *Emitter) event(
 	if op == Truncate {
 		return e.EmitTruncate(ctx, c.Table.ID, r, func() connect.Position { return c.Position(StepLast) })
 	}
+	detachExact(c, &r)
 	return e.emitRow(ctx, c, r, step)
 }
 

@@ -88,6 +88,9 @@ func (m mask) apply(c Column, schema *connect.Schema) func(any) any {
 			Name:  "truncateLength",
 			Value: strconv.Itoa(m.length),
 		})
+		if schema.Type != connect.TypeString && schema.Type != connect.TypeBytes || schema.Name == connect.DecimalName {
+			return nil // truncate would not change the value, which therefore keeps its exact value
+		}
 		return func(v any) any { return truncate(v, m.length) }
 	}
 	schema.Parameters = append(schema.Parameters, connect.Parameter{Name: "masked", Value: "true"})

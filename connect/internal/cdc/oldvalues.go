@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/internal/data/change"
 )
 
@@ -64,6 +65,12 @@ func (t *Table) SetOldValues(values map[int]any) error {
 			parameter := connect.Parameter{Name: t.Value.Fields[i].Name, Value: nullParameter}
 			announced.Schema.Parameters = append(announced.Schema.Parameters, parameter)
 			continue
+		}
+		// This header has no place for an exact value.
+		if v, isExact := value.(exactvalue.Value); isExact && v.Equivalent {
+			value = v.StandIn
+		} else if isExact {
+			value = nil
 		}
 		// The header must not reveal a masked value.
 		if value != nil && t.masks[i] != nil {

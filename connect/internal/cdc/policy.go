@@ -8,7 +8,7 @@ import (
 	"ottla.dev/ottla/internal/client/repair"
 )
 
-// Sometimes a source cannot keep a topic equal to its table: a decimal column holds NaN, or a delete arrives without
+// Sometimes a source cannot keep a topic equal to its table: a decimal key holds NaN, or a delete arrives without
 // its key. Such a difference is called a fault. Failing the task would stop all other tables, and continuing silently
 // would hide wrong data.
 //
@@ -179,15 +179,17 @@ func policyProperties() connect.ConfigDef {
 			Name:    convertingProperty,
 			Default: "warn",
 			Values:  []string{"fail", "warn", "skip"},
-			Doc: "Whether a value that its type in the records cannot hold is an error of its row, or becomes null or " +
-				"an approximation, with or without a warning. A start with `skip` dismisses earlier warnings about " +
-				"values. If this is not set, `ottla.exact.values` decides, and `warn` applies without it.",
+			Doc: "Whether a value that its type in the records cannot hold is an error of its row (`fail`), gets a " +
+				"stand-in and a header with the exact value (`warn`), or only a stand-in (`skip`). `warn` warns if " +
+				"there can be no such header, and a start with `skip` dismisses those warnings. If this is not set, " +
+				"`warn` applies, together with `ottla.exact.values`.",
 			UnsetDiffers: true,
 		},
 		{
 			Name:   exactProperty,
 			Values: []string{"true", "false"},
-			Doc: "Whether such a value suspends its table instead, unless `" + convertingProperty + "` is set. " +
+			Doc: "Whether a value that can have no such header suspends its table instead, unless `" +
+				convertingProperty + "` is set. " +
 				"`ottla connect capture` sets it. A connector that has started with that behavior keeps it by default.",
 		},
 		{

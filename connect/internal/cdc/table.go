@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 )
 
 // This file builds the key, value and envelope schemas of a table, and projects rows onto them. Filters and masks are
@@ -27,6 +28,9 @@ type Column struct {
 	// ComputedDefault is set if the database computes the default for each row. The schema's default is then only a
 	// placeholder.
 	ComputedDefault bool
+	// Extra is set if Debezium leaves the column out. Its field in the value is then optional, so that a schema
+	// registry accepts it in a topic that Debezium has written before.
+	Extra bool
 
 	TypeName      string // in the database
 	Length, Scale int    // -1 if there is none
@@ -147,6 +151,7 @@ func (s *Settings) KeyOverride(id TableID, columns []string) (key []string) {
 // valueField returns the field of a column and the function that masks its values, if any.
 func (s *Settings) valueField(table string, c Column) (connect.Field, func(any) any) {
 	field := connect.Field{Name: adjust(s.fieldAdjustment, c.Name, false), Schema: c.Schema.Clone()}
+	field.Schema.Optional = field.Schema.Optional || c.Extra
 	// Remove a placeholder default, because a consumer would substitute it for a real NULL. A required field keeps it,
 	// because a schema registry accepts a new required field only with a default. The key's schema keeps it too,
 	// because the key's bytes must not change.
@@ -210,7 +215,7 @@ func (t *Table) value(row []any) any {
 	for i, column := range t.values {
 		value.Values[i] = row[column]
 		if t.masks[i] != nil {
-			value.Values[i] = t.masks[i](row[column])
+			value.Values[i] = t.masks[i](exactvalue.StandIn(row[column])) // the exact value would reveal it
 		}
 	}
 	return value
