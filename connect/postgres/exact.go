@@ -32,7 +32,7 @@ func (m typeMapper) lossTest(typ *dataType, typmod int) lossTest {
 	case typ.name == "numeric" && typmod < 0 && m.decimals == "precise" && !m.verbatim:
 		return numericLoss
 	case typ.name == "varbit" && typmod != 1 && !m.verbatim:
-		return varbitLoss
+		return varbitLoss(typmod)
 	case typ.name == "timetz":
 		return m.timetzLoss
 	case typ.name == "interval" && m.keepsMonths:
@@ -69,12 +69,15 @@ func numericLoss(text []byte) loss {
 	return formLossIf(bytes.HasSuffix(text, []byte("0")) && bytes.IndexByte(text, '.') >= 0)
 }
 
-// varbitLoss never returns noLoss, because a number does not show the length of its bit string.
-func varbitLoss(text []byte) loss {
-	if bytes.HasPrefix(text, []byte("0")) {
-		return valueLoss
+// varbitLoss finds the bit strings whose length a number does not show. Readers fill a number up to the limit of its
+// column, which is -1 if there is none.
+func varbitLoss(limit int) lossTest {
+	return func(text []byte) loss {
+		if !bytes.HasPrefix(text, []byte("1")) || len(text) < limit {
+			return valueLoss
+		}
+		return noLoss
 	}
-	return formLoss
 }
 
 func (m typeMapper) timetzLoss(text []byte) loss {
