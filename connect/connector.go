@@ -67,6 +67,10 @@ type Connector struct {
 	// ExactlyOnce, if set, reports whether a source with this configuration resumes exactly after
 	// the position of any record. It is what exactly.once.support=required checks.
 	ExactlyOnce func(cfg Config) bool
+	// PrefersTransactions makes a source with ExactlyOnce write in transactions by default, if its principal has the
+	// rights. Set it if consumers cannot recognize a repeated record, such as a line of a file. A transaction delays
+	// records by 100 ms or more, which a source of change events avoids, because their repetition is harmless.
+	PrefersTransactions bool
 	// CheckOffset, if set, validates a source offset that a user sets through the REST interface.
 	// Both arguments are JSON objects.
 	CheckOffset func(cfg Config, partition, offset []byte) error

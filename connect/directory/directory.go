@@ -93,6 +93,8 @@ func connector(
 		},
 		ExactlyOnce: func(connect.Config) bool { return true },
 		CheckOffset: checkOffset,
+
+		PrefersTransactions: true,
 	}
 }
 

@@ -64,6 +64,8 @@ func Plugins() connect.Plugins {
 		Source:      runSource,
 		ExactlyOnce: func(cfg connect.Config) bool { return cfg.String("file") != "" },
 		CheckOffset: checkOffset,
+
+		PrefersTransactions: true,
 	}, {
 		Class: "org.apache.kafka.connect.file.FileStreamSinkConnector",
 		Title: "FileStream sink",

@@ -134,7 +134,7 @@ func (rt *runtime) startingOffsets(ctx context.Context, p *prepared) error {
 	}
 
 	limit := resumingTimeout
-	if rt.settings.exactlyOnce() && !p.IsSink() {
+	if rt.settings.exactlyOnce() && !p.IsSink() || p.Connector.PrefersTransactions {
 		limit = resumingTimeoutExactlyOnce
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)

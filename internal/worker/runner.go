@@ -338,7 +338,8 @@ func (r *runner) runPrepared(
 		return err
 	}
 	defer release()
-	if !p.IsSink() && s.exactlyOnce() {
+	cfg.OptionalTransactions = rt.prefersTransactions(p, cfg.Producer.Config)
+	if cfg.OptionalTransactions || !p.IsSink() && s.exactlyOnce() {
 		cfg.TransactionalID = rt.transactionalID(p.name, r.unit.Task)
 	}
 

@@ -187,12 +187,7 @@ func (rt *runtime) client(p *prepared, kind string, taskID int) (c task.Client, 
 func (rt *runtime) sourceOffsets(ctx context.Context, p *prepared) (_ *store.Offsets, release func(), _ error) {
 	t := rt.settings.topic("offset")
 	name := cmp.Or(p.Common.String("offsets.storage.topic"), t.Name)
-	servers := client.Servers(p.Common.Original()["producer.override.bootstrap.servers"])
-	if len(servers) == 0 {
-		servers = client.Servers(rt.settings.props["producer.bootstrap.servers"])
-	}
-	otherCluster := len(servers) > 0 && !slices.Equal(servers, client.Servers(rt.settings.String("bootstrap.servers")))
-	if name == t.Name && (!otherCluster || !rt.settings.exactlyOnce()) {
+	if name == t.Name && (!rt.writesToOtherCluster(p) || !rt.settings.exactlyOnce()) {
 		return rt.offsets, func() {}, nil
 	}
 
@@ -207,6 +202,29 @@ func (rt *runtime) sourceOffsets(ctx context.Context, p *prepared) (_ *store.Off
 		return nil, nil, err
 	}
 	return offsets, offsets.Close, nil
+}
+
+// writesToOtherCluster reports whether a source's producer has other bootstrap servers than the worker.
+func (rt *runtime) writesToOtherCluster(p *prepared) bool {
+	servers := client.Servers(p.Common.Original()["producer.override.bootstrap.servers"])
+	if len(servers) == 0 {
+		servers = client.Servers(rt.settings.props["producer.bootstrap.servers"])
+	}
+	return len(servers) > 0 && !slices.Equal(servers, client.Servers(rt.settings.String("bootstrap.servers")))
+}
+
+// prefersTransactions reports whether a source tries transactions although the worker does not demand them. It does not
+// if a transaction would override a setting of its producer, or would move its offsets to another cluster.
+func (rt *runtime) prefersTransactions(p *prepared, producer connect.Config) bool {
+	class := p.Connector
+	if !class.PrefersTransactions || class.ExactlyOnce == nil ||
+		rt.settings.String("exactly.once.source.support") != "auto" {
+		return false
+	}
+	acks := producer.String("acks")
+	fitsProducer := acks != "0" && acks != "1" && producer.Bool("enable.idempotence") &&
+		!producer.Bool("partitioner.ignore.keys")
+	return fitsProducer && !rt.writesToOtherCluster(p) && class.ExactlyOnce(p.Config)
 }
 
 // transactionalID returns the same ID as Kafka Connect uses, so that a task fences its predecessor on a Java worker.

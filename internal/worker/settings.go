@@ -94,9 +94,10 @@ func Properties() connect.ConfigDef {
 		millis("ottla.restart.backoff.max.ms", "60000", "The longest such wait."),
 		{
 			Name:    "exactly.once.source.support",
-			Default: "disabled",
-			Values:  []string{"disabled", "preparing", "enabled"},
-			Doc:     "Whether sources write records and offsets in transactions.",
+			Default: "auto",
+			Values:  []string{"auto", "disabled", "preparing", "enabled"},
+			Doc: "Whether sources write records and offsets in transactions. With auto, the sources of files, " +
+				"objects and table rows do so if they have the rights.",
 		},
 		{
 			Name:    "connector.client.config.override.policy",

@@ -179,7 +179,9 @@ func (s *source) interval() time.Duration {
 }
 
 func (s *source) commitPeriodically(ctx context.Context) {
+	var previous time.Duration // of the commit before the last one
 	for interval := s.interval(); retry.Sleep(ctx, interval) == nil; {
+		began := time.Now()
 		err := Protect(func() error {
 			if s.TransactionalID == "" {
 				return s.commit()
@@ -199,6 +201,10 @@ func (s *source) commitPeriodically(ctx context.Context) {
 			_ = s.abort(err) // runSource returns it
 			return
 		}
+		// One slow commit, such as the one that waits for a new topic, must not delay the next records.
+		took := time.Since(began)
+		interval = s.pause(min(took, previous))
+		previous = took
 	}
 }
 
@@ -276,6 +282,11 @@ func (s *source) commitTransaction() error {
 	defer s.Meter.await(waitingForAcks)()
 	_ = s.producer.Flush(s.graceCtx) // ends the linger; drain reports the outcome
 	offsets, err := s.drain(w)
+	if err == nil && s.OptionalTransactions { // a successor without transactions has not fenced this producer
+		if err = s.Confirm(s.graceCtx); err != nil {
+			err = s.abort(fmt.Errorf("cannot commit the transaction: %w", err))
+		}
+	}
 	if err == nil {
 		// For a connector with its own offsets topic, deletions go to the worker's topic first. Otherwise the old
 		// offset there would apply again.

@@ -179,6 +179,8 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	s.commitBuffered()
 	if failed := s.commit(); failed != nil && ctx.Err() != nil {
 		err = &StopError{failed}
+	} else if journaled, ok := s.sink.(interface{ OffsetsCommitted() }); ok && failed == nil {
+		journaled.OffsetsCommitted() // the sink's own record of its progress is no longer needed
 	}
 	if closeErr := Protect(s.sink.Close); closeErr != nil {
 		s.Env.Log.Warn("cannot close the sink", "error", closeErr)

@@ -109,7 +109,7 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	}
 	defer closeWith(graceCtx, admin.Close)()
 	s.admin = kadm.NewClient(admin)
-	if s.producer, err = cfg.Producer.Open(s.producerOptions()...); err != nil {
+	if err := s.openProducer(running); err != nil {
 		return err
 	}
 	defer closeWith(graceCtx, s.producer.Close)()

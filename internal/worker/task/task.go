@@ -58,6 +58,8 @@ type Config struct {
 	Offsets         *store.Offsets // nil for a sink
 	TransactionalID string         // set for an exactly-once source
 	CreateTopics    bool
+	// OptionalTransactions lets the source run without TransactionalID if it cannot use it; see transactions.go.
+	OptionalTransactions bool
 
 	// Confirm returns nil if the worker still owns the task.
 	Confirm func(ctx context.Context) error
