@@ -2,8 +2,9 @@
 // that appends to one.
 //
 // The source's offset is a byte position with a checksum of the file's first bytes, by which it
-// notices rotation and truncation. The sink syncs the file before each Put returns. Both open files
-// through the worker's Host, and each task has its own state, which one goroutine uses.
+// notices rotation and truncation (rotation.go). The sink syncs the file before each Put returns, and
+// recognizes repeated records by a journal (journal.go). Both open files through the worker's Host, and
+// each task has its own state, which one goroutine uses.
 package file
 
 import (
@@ -12,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"syscall"
 
 	"ottla.dev/ottla/connect"
@@ -24,6 +26,8 @@ var (
 	//go:embed sink.md
 	sinkDoc string
 )
+
+const structuresProperty = "ottla.structures"
 
 // Plugins returns the FileStream source and sink.
 func Plugins() connect.Plugins {
@@ -77,11 +81,28 @@ func Plugins() connect.Plugins {
 				Doc: "The file to append to. Without it, lines go to the worker's standard output, " +
 					"if the worker allows the path `/dev/stdout`.",
 			},
+			{
+				Name:    structuresProperty,
+				Default: "json",
+				Values:  []string{"json", "java"},
+				Doc:     "Whether a struct, map or array is written as JSON, or as by Kafka's connector: `Struct{id=1}`.",
+			},
 		},
+		EarlierDefaults: []connect.EarlierDefault{{
+			Version: 1, Property: structuresProperty, Value: "java", Applies: mayGetStructures,
+			Risk: "a structured value is written as Java's text, which has no quotes and cannot be parsed",
+		}},
 		Sink:           openSink,
 		PluginDefaults: connect.KeepNulls(),
 		Validate:       validateSink,
 	}}}
+}
+
+// mayGetStructures is false for a sink whose values are certain to be strings or bytes.
+func mayGetStructures(cfg connect.Config) bool {
+	converter := cfg.Original()["value.converter"]
+	isPlain := strings.Contains(converter, "String") || strings.Contains(converter, "ByteArray")
+	return !isPlain || cfg.Original()["transforms"] != ""
 }
 
 func checkOffset(cfg connect.Config, partition, offsetJSON []byte) error {
@@ -95,7 +116,7 @@ func checkOffset(cfg connect.Config, partition, offsetJSON []byte) error {
 	if err := json.Unmarshal(partition, &p); err != nil || p.Filename == "" {
 		return errors.New(`invalid partition: it must have the string "filename"`)
 	}
-	o := offset{Position: -1}
+	o := mark{Position: -1}
 	if err := json.Unmarshal(offsetJSON, &o); err != nil || o.Position < 0 {
 		return errors.New(`invalid offset: it must have the integer "position", which must not be negative`)
 	}

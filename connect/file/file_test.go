@@ -37,6 +37,10 @@ func sourceEnv(t *testing.T, path string) connect.Env {
 	})
 }
 
+func sinkEnv(t *testing.T, path string) connect.Env {
+	return connecttest.Env(t, Plugins().Connectors[1].Config, map[string]string{"file": path})
+}
+
 func start(t *testing.T, path string, from connecttest.Offsets) *connecttest.Source {
 	return connecttest.StartSource(t, Plugins().Connectors[0], sourceEnv(t, path), from)
 }
@@ -138,9 +142,9 @@ func TestSourceFinishesAFileThatWasRotatedWhileItWasStopped(t *testing.T) {
 	run("0", "b")
 	wantWarning(run("0", "unfinished", "c"), "")
 
-	rotate("app-2.log", "d\n", "missed\n")
+	rotate("app-2.log", "d\n", "between\n")
 	rotate("app-3.log", "", "e\n")
-	wantWarning(run("0", "d", "e"), "after app-2.log, up to app-3.log")
+	wantWarning(run("0", "d", "between", "e"), "")
 
 	rotate("elsewhere", "missed\n", "f\n")
 	wantWarning(run("1", "f"), "after byte 2")
@@ -199,8 +203,7 @@ func TestSourceLimitsLines(t *testing.T) {
 func TestSinkAppendsAndReopens(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "out")
 	add(t, path, "old\n")
-	s, err := openSink(t.Context(), connecttest.Env(t, Plugins().Connectors[1].Config, map[string]string{"file": path}),
-		nil)
+	s, err := openSink(t.Context(), sinkEnv(t, path), nil)
 	check(t, err)
 	row := connect.NewStruct(&connect.Schema{
 		Type:   connect.TypeStruct,
@@ -216,7 +219,9 @@ func TestSinkAppendsAndReopens(t *testing.T) {
 	check(t, os.Rename(path, path+".1"))
 	check(t, s.Put(t.Context(), connecttest.SinkRecords(3, connect.Record{Value: connect.Map{{Key: "a", Value: 1.0}}})))
 	check(t, s.Close())
-	for name, want := range map[string]string{path + ".1": "old\na\nnull\nStruct{id=1}\n", path: "{a=1.0}\n"} {
+	for name, want := range map[string]string{
+		path + ".1": "old\na\nnull\n" + `{"id":1,"s":null}` + "\n", path: `{"a":1}` + "\n",
+	} {
 		if got, err := os.ReadFile(name); string(got) != want {
 			t.Errorf("%s has %q (%v), want %q", name, got, err, want)
 		}
@@ -232,6 +237,7 @@ func TestPathsNeedPermission(t *testing.T) {
 		env := sourceEnv(t, path)
 		env.Host = forbidding{env.Host}
 		_, sourceErr := connecttest.StartSource(t, Plugins().Connectors[0], env, nil).Wait()
+		env.Config = sinkEnv(t, path).Config
 		_, sinkErr := openSink(t.Context(), env, nil)
 		if both := fmt.Sprint(sourceErr, sinkErr); strings.Count(both, "is forbidden") != 2 {
 			t.Errorf("file=%q: %s", path, both)
@@ -253,7 +259,7 @@ func TestCheckOffset(t *testing.T) {
 func TestSinkEndsAPartialLine(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "f")
 	check(t, os.WriteFile(path, []byte("one\ntw"), 0o600))
-	s, err := openSink(t.Context(), sourceEnv(t, path), nil)
+	s, err := openSink(t.Context(), sinkEnv(t, path), nil)
 	check(t, err)
 	check(t, s.Put(t.Context(), connecttest.SinkRecords(0, connect.Record{Value: "two"})))
 	check(t, s.Close())
@@ -270,7 +276,7 @@ func TestSinkLeavesNoPartialLineOnAFullDisk(t *testing.T) {
 	add(t, path, "")
 	check(t, os.Truncate(path, size-1))
 	add(t, path, "\n")
-	s, err := openSink(t.Context(), sourceEnv(t, path), nil)
+	s, err := openSink(t.Context(), sinkEnv(t, path), nil)
 	check(t, err)
 	defer s.Close()
 

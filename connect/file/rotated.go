@@ -1,7 +1,7 @@
 package file
 
 import (
-	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,10 +10,11 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/data/loss"
 )
 
-// This file finds the rest of a file that was rotated while the task was stopped, or by a copy and a truncation.
+// This file finds the files that a rotation has left beside the source's file.
+
+const gzipSuffix = ".gz"
 
 // rotatedNames matches the names that rotation gives a file. For app.log those are such as app.log.1, app.log.old and
 // app-2026-01-31.log, but not app-errors.log, which may well start with the same line.
@@ -37,96 +38,107 @@ func (s *source) rotatedFiles() (files []os.FileInfo) {
 	defer dir.Close()
 	entries, _ := dir.Readdir(0) // a file that is left out counts as missing
 	names := rotatedNames(s.name)
+	unfinished := map[string]bool{}
 	for _, info := range entries {
 		if info.Mode().IsRegular() && names.MatchString(info.Name()) {
 			files = append(files, info)
+			unfinished[info.Name()+gzipSuffix] = true
 		}
 	}
+	// While gzip runs, both files exist, and only the original is complete.
+	files = slices.DeleteFunc(files, func(info os.FileInfo) bool { return unfinished[info.Name()] })
 	slices.SortFunc(files, func(a, b os.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
 	return files
 }
 
-// finishRotated emits the lines after the offset from the rotated file that the offset belongs to.
-func (s *source) finishRotated(ctx context.Context) error {
-	files := s.rotatedFiles()
-	for i, info := range files {
-		f := s.openAtOffset(info)
-		if f == nil {
+// findRotated opens the rotated file that has the content up to a mark, and is not open yet. It returns nil if there is
+// none.
+func (s *source) findRotated(m mark) *tail {
+	if m.Head == 0 {
+		return nil
+	}
+	for _, info := range s.rotatedFiles() {
+		if s.isOpen(info) {
 			continue
 		}
-		wasMissed := func(other os.FileInfo) bool { return s.isLaterRotation(other, info) }
-		if last := slices.IndexFunc(files[:i], wasMissed); last >= 0 {
-			s.lose(fmt.Sprintf("%s was rotated more than once, so the lines of the files after %s, up to %s, were "+
-				"not read", s.name, info.Name(), files[last].Name()))
+		if t, _ := s.openAt(info, m); t != nil { // a file that cannot be read counts as missing
+			return t
 		}
-		return s.finish(ctx, f)
-	}
-	// A running task has read what the file had before it was overwritten.
-	if !s.watching && s.at.Position > 0 {
-		s.lose(fmt.Sprintf("%s was replaced while the task was stopped, and no rotated file has its earlier content, "+
-			"so any lines after byte %d of that were not read", s.name, s.at.Position))
 	}
 	return nil
 }
 
-// isLaterRotation reports whether other has lines that the file had after it was rotated to the file rotated. A name
-// such as app-2.log may be that of another program's log, so it counts only if rotated is named in the same way.
-func (s *source) isLaterRotation(other, rotated os.FileInfo) bool {
+// oldestAfter opens the first of the files that had the name after a time, or returns nil. previous is the name of
+// the file before it, or "" if that is unknown.
+func (s *source) oldestAfter(files []os.FileInfo, since int64, previous string) *tail {
+	for _, info := range slices.Backward(files) {
+		if info.ModTime().UnixNano() <= since || info.Size() == 0 || !s.isRotation(info.Name(), previous) ||
+			s.isOpen(info) || s.isCopyOfDeleted(info) {
+			continue
+		}
+		t, err := s.openAt(info, mark{})
+		if t != nil {
+			return t
+		} else if errors.Is(err, os.ErrNotExist) { // it has just been renamed again
+			return s.oldestAfter(s.rotatedFiles(), since, previous)
+		}
+		s.lose(fmt.Sprintf("%s was rotated to %s, whose lines were not read: %v", s.name, info.Name(), err))
+	}
+	return nil
+}
+
+func (s *source) isOpen(info os.FileInfo) bool {
+	isSame := func(t *tail) bool { return t.info != nil && os.SameFile(t.info, info) }
+	return isSame(s.current) || slices.ContainsFunc(s.earlier, isSame)
+}
+
+// isCopyOfDeleted reports whether a file has the content of an open file that has been compressed or moved since.
+func (s *source) isCopyOfDeleted(info os.FileInfo) bool {
+	return slices.ContainsFunc(append([]*tail{s.current}, s.earlier...), func(t *tail) bool {
+		if t.Position == 0 || !isDeleted(t.file) {
+			return false
+		}
+		same, _ := s.openAt(info, t.mark)
+		same.close()
+		return same != nil
+	})
+}
+
+// isRotation reports whether the file with a name of rotatedNames once had the configured name. A name such as
+// app-2.log may be that of another program's log, so it counts only if the previous file is named in the same way.
+func (s *source) isRotation(name, previous string) bool {
 	numbers := regexp.MustCompile("[0-9]+")
-	isNamedAlike := numbers.ReplaceAllString(other.Name(), "0") == numbers.ReplaceAllString(rotated.Name(), "0")
-	hasSuffix := filepath.Ext(s.name) != "" && strings.HasPrefix(other.Name(), filepath.Base(s.name))
-	return (isNamedAlike || hasSuffix) && other.Size() > 0 && other.ModTime().After(rotated.ModTime())
+	form := func(name string) string { return numbers.ReplaceAllString(strings.TrimSuffix(name, gzipSuffix), "0") }
+	base := filepath.Base(s.name)
+	suffix, hasSuffix := strings.CutPrefix(name, base)
+	switch {
+	case form(name) == form(previous):
+		return true
+	case hasSuffix && !strings.ContainsAny(suffix, "0123456789"): // such as app.log.bak, which may be a copy
+		return false
+	}
+	return hasSuffix && (filepath.Ext(base) != "" || suffix[0] == '.') ||
+		regexp.MustCompile(`\d{4}-?\d\d-?\d\d`).MatchString(name)
 }
 
-// openAtOffset opens a rotated file if it has the content that has been read, and otherwise returns nil.
-func (s *source) openAtOffset(info os.FileInfo) *os.File {
-	if s.at.Head == 0 || info.Size() < s.at.Position {
-		return nil
+// openAt opens a rotated file at a mark. It fails if the file does not have the content up to the mark.
+func (s *source) openAt(listed os.FileInfo, m mark) (*tail, error) {
+	if slices.Contains([]string{".bz2", ".xz", ".zst", ".lz4", ".zip", ".Z"}, filepath.Ext(listed.Name())) {
+		return nil, errors.New("only the compression gzip is supported")
 	}
-	f, _, err := open(s.env.Host, filepath.Join(filepath.Dir(s.name), info.Name()), os.O_RDONLY)
+	f, info, err := open(s.env.Host, filepath.Join(filepath.Dir(s.name), listed.Name()), os.O_RDONLY)
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	if sum, err := headSum(f, s.at.Position); err != nil || sum != s.at.Head {
-		_ = f.Close() // it was only read
-		return nil
+	t := newTail(f, info)
+	if !os.SameFile(info, listed) {
+		err = os.ErrNotExist
+	} else if !t.seek(m, strings.HasSuffix(listed.Name(), gzipSuffix)) {
+		err = errors.New("it does not have the expected content")
 	}
-	return f
-}
-
-// finish emits the rest of a rotated file, and closes it.
-func (s *source) finish(ctx context.Context, f *os.File) error {
-	defer f.Close()
-	s.env.Log.Info("reading the rest of the rotated file", "file", f.Name(), "position", s.at.Position)
-	for {
-		n, err := s.readMore(f)
-		if err != nil {
-			return err
-		}
-		atEnd := n == 0
-		if err := s.emitLines(ctx, atEnd); err != nil || atEnd {
-			return err
-		}
+	if err != nil {
+		t.close()
+		return nil, err
 	}
-}
-
-// openLosses takes over the warnings of the stored offset, unless the config accepts them.
-func (s *source) openLosses() {
-	var accepts bool
-	if s.losses, accepts = loss.Open(s.at.Losses, s.env.Config.Int(loss.AcceptProperty)); accepts {
-		s.at.Losses = ""
-		s.task.Advance(s.position())
-	}
-}
-
-// lose adds a lasting warning, which is stored with the next position.
-func (s *source) lose(message string) {
-	s.env.Log.Warn(message)
-	s.losses.Add("rotated", message)
-	s.at.Losses = s.losses.String()
-}
-
-func (s *source) report(p connect.Progress) {
-	p.Warnings = s.losses.Messages()
-	s.env.Host.Report(p)
+	return t, nil
 }

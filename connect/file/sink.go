@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // writeSize is the amount of whole lines after which the sink writes.
@@ -20,10 +21,15 @@ const writeSize = 256 << 10
 
 type sink struct {
 	host connect.Host
+	task connect.SinkTask
 	name string // empty for standard output
 	file *os.File
 	info os.FileInfo
 	buf  []byte
+
+	asJSON  bool
+	journal *journal // nil for standard output
+	failed  bool     // the last Put has failed, and may have written some of its records
 }
 
 // validateSink only warns, because the task may run on another worker.
@@ -49,9 +55,11 @@ func validateSink(_ context.Context, env connect.Env) []connect.Problem {
 	return []connect.Problem{{Property: "file", Message: message, Warning: true}}
 }
 
-func openSink(_ context.Context, env connect.Env, _ connect.SinkTask) (connect.Sink, error) {
-	s := &sink{host: env.Host, name: env.Config.String("file")}
+func openSink(_ context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
+	s := &sink{host: env.Host, name: env.Config.String("file"), task: task}
+	s.asJSON = env.Config.String(structuresProperty) == "json"
 	if s.name != "" {
+		s.journal = newJournal(env, s.name)
 		if err := s.open(); err != nil {
 			return nil, err
 		}
@@ -73,7 +81,7 @@ func (s *sink) open() (err error) {
 	}
 	dir, err := os.OpenFile(filepath.Dir(s.file.Name()), os.O_RDONLY|syscall.O_DIRECTORY, 0) // the worker may allow only the file
 	if err == nil {
-		err = errors.Join(dir.Sync(), dir.Close(), s.endLine())
+		err = errors.Join(dir.Sync(), dir.Close())
 	}
 	if err != nil {
 		return errors.Join(err, s.Close())
@@ -81,31 +89,10 @@ func (s *sink) open() (err error) {
 	return nil
 }
 
-// endLine ends the partial line that a crash has left, so that the next record is on a line of its own. It does not
-// remove the line, which may be another program's.
-func (s *sink) endLine() error {
-	if s.info.Size() == 0 {
-		return nil
-	}
-	f, info, err := open(s.host, s.name, os.O_RDONLY)
-	if errors.Is(err, os.ErrPermission) || errors.Is(err, os.ErrNotExist) { // write-only, or just rotated
-		return nil
-	} else if err != nil {
-		return err
-	}
-	last := []byte{'\n'}
-	if os.SameFile(info, s.info) && info.Size() > 0 {
-		_, err = f.ReadAt(last, info.Size()-1)
-	}
-	if err == nil && last[0] != '\n' {
-		_, err = s.file.WriteString("\n")
-	}
-	return errors.Join(err, f.Close())
-}
-
 // Put appends the records, and syncs a regular file so that their offsets can be committed. Unlike Kafka's connector,
 // it fails at a write error, and creates the file again if it was renamed or deleted.
-func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
+func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) (err error) {
+	defer func() { s.failed = err != nil }()
 	if s.regular() {
 		other, _, err := replaced(s.host, s.name, s.info)
 		if other {
@@ -114,29 +101,72 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 		if err != nil {
 			return err
 		}
-	} else {
-		file := s.file
-		if s.name != "" {
-			defer context.AfterFunc(ctx, func() { _ = file.SetWriteDeadline(time.Now()) })() // a full pipe must not block a stop
-		}
 	}
+	if !s.regular() {
+		if file := s.file; s.name != "" { // a full pipe must not block a stop
+			defer context.AfterFunc(ctx, func() { _ = file.SetWriteDeadline(time.Now()) })()
+		}
+		return s.append(ctx, records, nil)
+	}
+	if err := s.journal.begin(s.file); err != nil {
+		return err
+	}
+	defer s.journal.end()
+	if err := s.append(ctx, records, s.journal); err != nil {
+		return err
+	}
+	return s.journal.sync(s.file)
+}
+
+// append writes the lines of the records. With a journal, it leaves out the records that the file has already.
+func (s *sink) append(ctx context.Context, records []*connect.SinkRecord, j *journal) error {
 	buf := s.buf[:0]
 	for i, r := range records {
-		buf = append(convert.AppendString(buf, r.Value), '\n')
-		if len(buf) >= writeSize || i == len(records)-1 {
-			if err := s.write(buf); err != nil {
+		if j == nil || j.admit(r) {
+			if line, err := s.appendValue(buf, r); err == nil {
+				buf = append(line, '\n')
+			} else if err := s.task.Reject(ctx, r, err); err != nil {
 				return err
 			}
-			buf = buf[:0]
 		}
+		if len(buf) == 0 || len(buf) < writeSize && i < len(records)-1 {
+			continue
+		}
+		if j != nil {
+			if err := j.record(s.file, buf); err != nil {
+				return err
+			}
+		}
+		if err := s.write(buf); err != nil {
+			return err
+		}
+		buf = buf[:0]
 	}
 	if cap(buf) <= 2*writeSize {
 		s.buf = buf
 	}
-	if s.regular() {
-		return s.file.Sync()
-	}
 	return nil
+}
+
+// appendValue appends a record's value. Java's text of a structure, such as Struct{a=x,b=y}, has no quotes or escapes,
+// so it cannot be parsed, and a line break in a string splits the record.
+func (s *sink) appendValue(dst []byte, r *connect.SinkRecord) ([]byte, error) {
+	switch r.Value.(type) {
+	case *connect.Struct, connect.Map, []any:
+		if s.asJSON {
+			text, err := rawjson.Marshal(r.Value)
+			return append(dst, text...), err
+		}
+	}
+	return convert.AppendString(dst, r.Value), nil
+}
+
+// OffsetsCommitted is called by the worker before Close, if the offsets of all successful calls of Put are committed.
+// The journal is then deleted, so that a user can reset the offsets and have the records written again.
+func (s *sink) OffsetsCommitted() {
+	if s.regular() && !s.failed {
+		s.journal.remove()
+	}
 }
 
 // write appends whole lines. If the disk takes only a part of one, it removes that part.
