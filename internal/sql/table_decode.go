@@ -303,6 +303,9 @@ func (t *tableDecoder) columnNamed(name string) (index int, exact bool) {
 
 // convert converts a cell, which is not NULL, to the type of its column.
 func (t *tableDecoder) convert(column int) (value.Value, error) {
+	if t.columns[column].Type == "" { // see NewRowReader
+		return t.cells[column], nil
+	}
 	enc := t.enc
 	enc.logical = t.written[column].name
 	return t.columns[column].convert(t.cells[column], enc)

@@ -54,7 +54,8 @@ type Driver struct {
 	named   map[string]int // the indexes of the latter
 	tasks   []*running
 	globals []*memory
-	pending []pending // written by tasks since the last commit
+	loaders []*task.GlobalLoader // of globals
+	pending []pending            // written by tasks since the last commit
 	now     int64
 	ending  bool  // End has been called, so user topics get no more records
 	offline bool  // see SetReachable
@@ -116,8 +117,13 @@ func New(t *topology.Topology, cfg Config) (*Driver, error) {
 	for _, t := range layout.Topics {
 		d.topics = append(d.topics, topic{partitions: make([][]topology.Record, t.Partitions)})
 	}
-	for range t.Globals {
+	for i := range t.Globals {
 		d.globals = append(d.globals, &memory{})
+		loader, err := task.NewGlobalLoader(&t.Globals[i], d.globals[i])
+		if err != nil {
+			return nil, err
+		}
+		d.loaders = append(d.loaders, loader)
 	}
 	for i, sub := range layout.Subs {
 		for p := range sub.Tasks {
@@ -269,8 +275,8 @@ func (d *Driver) append(topic int, partition int32, r topology.Record) (topology
 	*log = append(*log, r)
 	for i, source := range d.layout.Globals {
 		if source == topic {
-			kept, err := task.Load(&d.layout.Topology.Globals[i], d.globals[i], &r)
-			if err != nil {
+			kept, err := d.loaders[i].Load(d.globals[i], partition, &r)
+			if err := errors.Join(err, d.loaders[i].Flush(d.globals[i])); err != nil {
 				return r, err
 			}
 			if !kept {

@@ -9,6 +9,7 @@
 package runtime
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
@@ -50,6 +51,8 @@ type Config struct {
 	// AcceptChanges lists the changes with which the application starts although its checks reject them. The error of
 	// each check names its entry.
 	AcceptChanges []string
+	// Checks are the front end's own checks of the cluster, which run before the instance joins its group.
+	Checks []func(ctx context.Context, client *kgo.Client, group string) error
 	// StopAtLoss makes an application with state fail if an input or a changelog has lost records that its state
 	// includes. Otherwise the loss is reported, and the application continues.
 	StopAtLoss bool

@@ -80,10 +80,16 @@ func (s *session) restoreGlobals(ctx context.Context, f *fetcher) (restorers []*
 		if err != nil {
 			return nil, err
 		}
+		loader, err := task.NewGlobalLoader(global, &store.entries)
+		store.release()
+		if err != nil {
+			return nil, err
+		}
 		rs := s.newRestorer(f, store, topic, ranges)
+		rs.flush = loader.Flush
 		var logged time.Time
 		rs.apply = func(r *topology.Record) error {
-			kept, err := task.Load(global, store, r)
+			kept, err := loader.Load(store, rs.partition, r)
 			if !kept && err == nil {
 				s.dropGlobal(global.Topic, r.Offset, &logged)
 			}

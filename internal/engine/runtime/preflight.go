@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/engine/topology"
@@ -34,6 +35,18 @@ var errOthersRunning = errors.New("other instances of the application are runnin
 
 // runPreflight checks the instance, and commits the start of an application with Config.FromEnd.
 func (s *session) runPreflight(ctx context.Context, c *conn) error {
+	for _, check := range s.cfg.Checks {
+		err := c.retry(ctx, func() error {
+			err := check(ctx, c.cl, s.cfg.ID)
+			if errclass.Unreachable(err) {
+				return transportError{err}
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
 	if !s.cfg.FromEnd && len(s.plan.Topology.Contents) == 0 && len(s.keyedInputs()) == 0 {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/kafka/batch"
 )
@@ -30,6 +31,9 @@ type restorer struct {
 	feeds  []*feed
 	ranges []logRange // for each feed, the offset at which the restore started, and the offset that completes it
 	apply  func(*topology.Record) error
+	// flush, if not nil, ends each series of calls of apply. partition is that of their records, for a global store.
+	flush     func(task.Writer) error
+	partition int32
 	// expired is StoreSpec.Expired.
 	expired func(dst []byte, time int64) []byte
 }
@@ -145,6 +149,7 @@ func (rs *restorer) step(codecs *batch.Codecs) (progress bool, err error) {
 			continue
 		}
 		progress = progress || len(fd.batches) > 0
+		rs.partition = int32(i)
 		err := rs.store.update(func() error {
 			for len(fd.batches) > 0 && rs.store.batch.Len() < restoreBatchBytes {
 				if err := fd.read(codecs, rs.apply); err != nil {
@@ -153,6 +158,9 @@ func (rs *restorer) step(codecs *batch.Codecs) (progress bool, err error) {
 			}
 			rs.store.offsets[i] = fd.position
 			rs.store.epochs[i] = fd.cursor.PositionAt(fd.position).Epoch
+			if rs.flush != nil {
+				return rs.flush(rs.store)
+			}
 			return nil
 		})
 		if err != nil {

@@ -378,19 +378,3 @@ func Restore(spec *topology.StoreSpec, w Writer, r *topology.Record, buf *[]byte
 	}
 	return w.Set(key, r.Value, r.Timestamp)
 }
-
-// Load applies a record of a global topic to its store. It returns false for a record that has no valid key.
-func Load(g *topology.Global, w Writer, r *topology.Record) (kept bool, err error) {
-	key := r.Key
-	value := r.Value
-	if g.Entry != nil {
-		if key, value, err = g.Entry(r); err != nil {
-			return false, fmt.Errorf("global store %q: record at offset %d of topic %q: %w",
-				g.Store, r.Offset, g.Topic, err)
-		}
-	}
-	if key == nil {
-		return false, nil
-	}
-	return true, w.Set(key, value, r.Timestamp)
-}

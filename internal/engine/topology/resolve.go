@@ -89,6 +89,9 @@ func (l *Layout) resolveRepartitions(existing func(string) int32) error {
 				continue
 			}
 			n, complete := l.upstreamTasks(i)
+			if like := l.Topology.Repartitions[i].Like; like != "" {
+				n = existing(like)
+			}
 			rank := fromSomeWriters
 			if have := existing(l.Topics[i].Name); have > 0 {
 				n = have

@@ -107,6 +107,8 @@ type Repartition struct {
 	// with, or else the highest task count of the sub-topologies that write it.
 	Partitions int32
 	Configs    map[string]string // override the default topic configs
+	// Like may name an input. Where the topic would take the task count of its writers, it takes that input's count.
+	Like string
 	// Ordered makes the readers merge the records of the writing tasks by time, and wait for a writer that is behind.
 	// The reading sub-topology needs a store with StoreSpec.Held.
 	Ordered bool
@@ -120,7 +122,12 @@ type Global struct {
 	// Entry converts a record to an entry of the store; a nil value deletes the key, and a nil key skips
 	// the record. If Entry is nil, the record's key and value are stored. An error stops the application.
 	Entry func(*Record) (key, value []byte, err error)
+	// Open takes the place of Entry if the effect of a record depends on the store's entries.
+	Open func(Store) (Loader, error)
 }
+
+// A Loader applies a record to a global store. It returns false for a record that it has to skip.
+type Loader func(partition int32, r *Record) (kept bool, err error)
 
 // A StoreSpec describes a store of which each task of a sub-topology has its own part.
 type StoreSpec struct {
