@@ -318,7 +318,7 @@ func TestOldRecordsFindTheRowsThatWereLoadedBeforeThem(t *testing.T) {
 }
 
 func TestTimersKeepTheirPlaceInABacklog(t *testing.T) {
-	for o, want := range map[graph.Options]string{
+	for o, want := range map[*graph.Options]string{
 		{}:                                 "0 20 due 40 due",
 		{Watermarks: true, IdleOnly: true}: "0 due 20 due 40",
 	} {
@@ -340,7 +340,7 @@ func TestTimersKeepTheirPlaceInABacklog(t *testing.T) {
 					return due.Set(r.Key, r.Time.Add(10*ms))
 				}
 			}, timers)
-			d := newRawDriverWith(t, b, o, driver.Config{})
+			d := newRawDriverWith(t, b, *o, driver.Config{})
 			for _, at := range []int64{0, 20, 40} {
 				must(t, d.Write("l", topology.Record{Key: []byte("k"), Value: fmt.Append(nil, at), Time: at}))
 				if strings.HasSuffix(mode, "live") {

@@ -19,6 +19,7 @@ type discard struct {
 }
 
 func (d discard) Store(string) topology.Store                     { return d }
+func (discard) Partition() int32                                  { return 0 }
 func (discard) CacheBytes() int64                                 { return 16 << 20 }
 func (discard) Saved() []byte                                     { return nil }
 func (discard) Save([]byte) error                                 { return nil }

@@ -37,6 +37,7 @@ type port[K, V any] struct {
 	keys    Serde[K]
 	values  Serde[V]
 	rekeyed bool // the records may not be in the partitions of their keys
+	origin  keyBytes
 	readers []func(*graph.Task) event.Flow[K, V]
 }
 
@@ -83,7 +84,8 @@ func (p *port[K, V]) add(n graph.Node, functions ...any) *graph.Node {
 
 // withValues returns the port of a node that keeps the keys of in, and computes values.
 func withValues[V2, K, V any](in *port[K, V], n *graph.Node) *port[K, V2] {
-	return &port[K, V2]{b: in.b, node: n, keys: in.keys, values: inherit[V2](in.values), rekeyed: in.rekeyed}
+	values := inherit[V2](in.values)
+	return &port[K, V2]{b: in.b, node: n, keys: in.keys, values: values, rekeyed: in.rekeyed, origin: in.origin}
 }
 
 // withKeys returns the port of a node that computes keys and values.
@@ -106,6 +108,7 @@ func connect[K, V, K2, V2 any](
 func recode[K, V any](in *port[K, V], keys Serde[K], values Serde[V]) *port[K, V] {
 	in = withoutSchemaIDs(in, keys, values)
 	out := &port[K, V]{b: in.b, node: in.node, keys: keys, values: values, rekeyed: in.rekeyed}
+	out.origin = in.originAs(keys)
 	keepKey := in.keys == nil || sameSerde(in.keys, keys)
 	keepValue := in.values == nil || sameSerde(in.values, values)
 	if keepKey && keepValue {
@@ -122,6 +125,14 @@ func recode[K, V any](in *port[K, V], keys Serde[K], values Serde[V]) *port[K, V
 		}
 		return o.Add(bare)
 	})
+}
+
+// originAs returns the origin of the port's keys once they have a serde.
+func (p *port[K, V]) originAs(keys Serde[K]) keyBytes {
+	if sameSerde(p.keys, keys) {
+		return p.origin
+	}
+	return keyBytes{}
 }
 
 // plainStores claims the names of key-value stores, and returns the function for Node.Stores.

@@ -56,6 +56,7 @@ func joinStreams[K, L, R, V any](
 	b.graph().CheckName("step", name)
 	left = partitioned(left, name+"-left", keys)
 	right = partitioned(right, name+"-right", keys)
+	left.origin.and(right.origin).meet()
 	spec := event.StreamJoin[K, L, R, V]{
 		JoinWindow: event.JoinWindow{
 			Name:   name,
@@ -124,6 +125,10 @@ func joinTable[K, V, R, Out any](
 			step)
 	}
 	checkKeys(in, table.port, step)
+	in.originAs(table.port.keys).and(table.port.origin).meet()
+	if !sameSerde(in.keys, table.port.keys) {
+		in.origin.place()
+	}
 	if table.port.node.FollowsForeignJoin() {
 		in.b.graph().Warn(step + " reads the result of a foreign-key join, whose rows come only after a round trip " +
 			"through two topics, so a backlog misses rows: to wait for them, join with " +
@@ -168,6 +173,7 @@ func joinGlobal[K, V, GK, R, Out any](
 	if table.b != in.b {
 		in.b.graph().Errorf("%s: the inputs belong to different builders", step)
 	}
+	table.origin.lookUp()
 	out := withValues[Out](in, in.add(graph.Node{Step: step, Global: table.topic.Name}, key, given))
 	rowKey := func(e *event.Event[K, V]) (GK, []byte, bool) { return key(e.Key, e.Value), nil, true }
 	in.read(func(t *graph.Task) event.Flow[K, V] {
@@ -203,6 +209,9 @@ func joinTables[K, L, R, V any](
 ) Table[K, V] {
 	keys := left.port.keys
 	checkKeys(left.port, right.port, step)
+	origin := left.port.origin.and(right.port.origin)
+	origin.onlyTopics = origin.onlyTopics && sameSerde(keys, right.port.keys)
+	origin.meet()
 	out := withValues[V](left.port,
 		left.port.add(graph.Node{Step: step, Parents: []*graph.Node{right.port.node}, Keyed: true}, given))
 	left.port.read(func(t *graph.Task) event.Flow[K, L] {
@@ -247,6 +256,7 @@ func joinForeignKey[K, L, F, R, V any](
 ) Table[K, V] {
 	b := left.port.b
 	g := left.port.b.graph()
+	right.port.origin.lookUp()
 	j.Keys = formatOf(left.port.keys)
 	j.ForeignKeys = formatOf(right.port.keys)
 	j.Rights = formatOf(serdeOr(b, right.port.values))

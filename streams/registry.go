@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/streams/internal/graph"
+	"ottla.dev/ottla/streams/internal/rows"
 )
 
 // This file keeps the schema IDs of a registry out of stores and internal topics.
@@ -89,6 +90,8 @@ func rejectSchemaKeys(b *Builder, input *graph.Node, step string) {
 func userSource[K, V any](b *Builder, topic Topic[K, V], input topology.Input) *port[K, V] {
 	input.Unhashed = graph.WindowBytes(topic.Key)
 	in := source(b, "From", topic, input, nil)
+	in.origin = keysOfTopic(topic.Name, topic.Key)
+	in.node.Source.Inspectors = inspectors(topic, in.origin)
 	in.node.SchemaKeys = usesRegistry(topic.Key)
 	// The stores of existing applications have such keys with their IDs, so formats.Auto cannot drop the IDs now.
 	if auto, ok := topic.Key.(interface{ KeepsSchemaIDs() bool }); ok && auto.KeepsSchemaIDs() {
@@ -105,10 +108,18 @@ func userSource[K, V any](b *Builder, topic Topic[K, V], input topology.Input) *
 	return out
 }
 
+// inspectors returns the tests of a user topic's records.
+func inspectors[K, V any](topic Topic[K, V], origin keyBytes) []graph.Inspector {
+	return []graph.Inspector{inspectEvents(topic.Name, topic.Value), inspectKeys(origin, topic.Key)}
+}
+
 // tableSource is userSource for the topic of a table. The serdes of the result are known, and its events are in the
 // partitions of their keys.
 func tableSource[K, V any](b *Builder, topic Topic[K, V]) *port[K, V] {
 	topic = topic.checked(b)
+	if src := rows.SourceOf(topic.Value); src != nil {
+		return rowsOf(b, topic, src)
+	}
 	topic.Key = forTopic(topic.Key, graph.TopicPart{Topic: topic.Name, IsKey: true, OfTable: true})
 	in := userSource(b, topic, topology.Input{Table: true})
 	in.values = serdeOr(b, in.values)

@@ -113,6 +113,7 @@ func New(b *Builder, cfg Config) (*App, error) {
 	t, err := b.graph().Topology(graph.Options{
 		Watermarks: cfg.Watermarks || cfg.Idle > 0, Bounded: cfg.ToEnd || !cfg.From.IsZero() || !cfg.Until.IsZero(),
 		From: max(cfg.From.UnixMilli(), 0), Calls: calls, IdleOnly: cfg.Idle > 0 && !cfg.Watermarks,
+		AcceptChanges: cfg.AcceptChanges,
 	})
 	if err != nil {
 		return nil, err
@@ -138,6 +139,7 @@ func New(b *Builder, cfg Config) (*App, error) {
 		SessionTimeout:     cfg.SessionTimeout,
 		TransactionTimeout: cfg.TransactionTimeout,
 		AcceptChanges:      cfg.AcceptChanges,
+		Checks:             b.graph().Checks(),
 		StopAtLoss:         true,
 		FromEnd:            cfg.FromEnd,
 		From:               cfg.From,

@@ -2,7 +2,9 @@ package streams
 
 import (
 	"errors"
+	"slices"
 
+	"ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
@@ -32,6 +34,9 @@ func newEncoder[K, V any](topic Topic[K, V], changes bool) *encoder[K, V] {
 func (c *encoder[K, V]) encode(e *event.Event[K, V]) (r *topology.Record, partitionKey []byte, err error) {
 	r = &c.record
 	*r = topology.Record{Headers: e.Headers, Time: e.Time}
+	if len(e.Headers) > 0 && slices.ContainsFunc(e.Headers, describesFields) {
+		r.Headers = currentHeaders(&e.Meta)
+	}
 	if e.Source != nil {
 		r.Written = e.Source.Written
 	}
@@ -50,6 +55,35 @@ func (c *encoder[K, V]) encode(e *event.Event[K, V]) (r *topology.Record, partit
 		return r, r.Key[:len(r.Key)-c.suffix], err
 	}
 	return r, r.Key, err
+}
+
+// kindsHeader has the types of the fields in a value that SQL has written.
+const kindsHeader = "ottla.kinds"
+
+func describesFields(h topology.Header) bool {
+	return h.Key == change.ExactHeader || h.Key == kindsHeader
+}
+
+// currentHeaders returns the headers of an event without the exact values and types of a key or value that has been
+// replaced. Readers would apply them to the new fields of the same names.
+func currentHeaders(m *event.Meta) (headers []topology.Header) {
+	isReplaced := func(e change.Exact) bool {
+		return e.Path[0] == change.InKey && m.RawKey == nil || e.Path[0] == change.InValue && m.RawValue == nil
+	}
+	for _, h := range m.Headers {
+		keep := h.Key != kindsHeader || m.RawValue != nil
+		if h.Key == change.ExactHeader {
+			all, _ := change.ParseExacts(h.Value)
+			if current := slices.DeleteFunc(all, isReplaced); len(current) < len(all) {
+				keep = len(current) > 0
+				h.Value = change.InEnvelope([]byte(current.String()))
+			}
+		}
+		if keep {
+			headers = append(headers, h)
+		}
+	}
+	return headers
 }
 
 // sink adds a node that writes a topic. If changes is set, it writes the changes of a table.
@@ -76,7 +110,7 @@ const maxEncoders = 1000
 // for each tenant. A name that is invalid, or that no existing topic has, goes to the [ErrorPolicy].
 func ToTopics[K, V any](s Stream[K, V], keys Serde[K], values Serde[V], name func(Record[K, V]) string) {
 	n := s.port.add(graph.Node{Step: "ToTopics", NamesTopics: true}, name)
-	like := Topic[K, V]{Name: "any", Key: keys, Value: values}.checked(s.port.b)
+	like := Topic[K, V]{Name: "any", Key: keys, Value: values}.writable(s.port.b)
 	recode(s.port, like.Key, like.Value).read(func(t *graph.Task) event.Flow[K, V] {
 		// Each topic has its own encoder, because the subject of a schema depends on the topic.
 		encoders := map[string]*encoder[K, V]{}

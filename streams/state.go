@@ -39,6 +39,8 @@ type reading[K, V any] struct {
 	keys              Serde[K]
 	values            Serde[V]
 	global, versioned bool
+	section           string // see GlobalTable.section
+	rawKeys           bool   // the keys have the bytes of their topic
 }
 
 var errNoStore = errors.New("the table has no store: read the result of its Materialize method")
@@ -77,6 +79,8 @@ func (r reading[K, V]) get(s *State, key K) (value V, found bool, err error) {
 		found = ok
 		if ok {
 			value, err = values.Parse(data)
+		} else if err == nil && r.rawKeys {
+			err = checkStoredKeys(store, r.store, r.keys)
 		}
 		return err
 	})
@@ -112,7 +116,7 @@ func (r reading[K, V]) scan(s *State, f func(K, V) bool) (err error) {
 			if r.versioned {
 				return event.ScanVersions(store, visit)
 			}
-			return store.Scan(nil, nil, visit)
+			return store.Scan([]byte(r.section), nil, visit) // no other section follows
 		})
 		if _, elsewhere := errors.AsType[*NotLocalError](err); err != nil && !elsewhere {
 			return err
@@ -122,7 +126,9 @@ func (r reading[K, V]) scan(s *State, f func(K, V) bool) (err error) {
 }
 
 func (t Table[K, V]) reading() reading[K, V] {
-	return reading[K, V]{store: t.store, keys: t.port.keys, values: t.port.values, versioned: t.versioned}
+	r := reading[K, V]{store: t.store, keys: t.port.keys, values: t.port.values, versioned: t.versioned}
+	r.rawKeys = t.port.origin.onlyTopics
+	return r
 }
 
 // Get returns the row of a key. It reads the partition that Kafka's default partitioner chooses in the
@@ -135,7 +141,9 @@ func (t Table[K, V]) Get(s *State, key K) (value V, found bool, err error) {
 func (t Table[K, V]) Scan(s *State, f func(K, V) bool) error { return t.reading().scan(s, f) }
 
 func (g GlobalTable[K, V]) reading() reading[K, V] {
-	return reading[K, V]{store: g.topic.Name, keys: g.topic.Key, values: g.topic.Value, global: true}
+	r := reading[K, V]{store: g.store, keys: g.topic.Key, values: g.topic.Value, global: true, section: g.section}
+	r.rawKeys = g.origin.onlyTopics
+	return r
 }
 
 // Get returns the row of a key.

@@ -6,21 +6,30 @@ import (
 	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
+	"ottla.dev/ottla/streams/internal/rows"
 )
 
 // A Stream is a sequence of records. Several steps may read the same stream, and each gets all records.
 // The zero value is not usable.
 type Stream[K, V any] struct{ port *port[K, V] }
 
-// From returns the stream of a topic's records.
+// From returns the stream of a topic's records. For a topic of formats.Rows, it has the changes of the table's rows.
 func From[K, V any](b *Builder, topic Topic[K, V]) Stream[K, V] {
-	return Stream[K, V]{userSource(b, topic.checked(b), topology.Input{})}
+	topic = topic.checked(b)
+	switch src := rows.SourceOf(topic.Value); {
+	case src == nil:
+		return Stream[K, V]{userSource(b, topic, topology.Input{})}
+	case src.Keyless:
+		return Stream[K, V]{appendedRows(b, topic, src)}
+	default:
+		return Stream[K, V]{rowsOf(b, topic, src)}
+	}
 }
 
 // To writes the records to a topic, in the partitions that Kafka's default partitioner chooses for their
 // keys. A key or value that no step has changed is written as it was read, if the serdes are the same.
 func (s Stream[K, V]) To(topic Topic[K, V]) {
-	sink(s.port, "To", topic.checked(s.port.b), false, false)
+	sink(s.port, "To", topic.writable(s.port.b), false, false)
 }
 
 // Filter returns the records for which keep returns true, and all tombstones.
@@ -105,6 +114,7 @@ func merge[K, V any](step string, ports []*port[K, V]) *port[K, V] {
 	for _, p := range ports {
 		// Equal keys with different bytes are in different partitions.
 		out.rekeyed = out.rekeyed || p.rekeyed || !sameSerde(p.keys, out.keys)
+		out.origin = out.origin.and(p.originAs(out.keys))
 		recode(p, out.keys, out.values).read(out.flow)
 	}
 	return out

@@ -7,6 +7,7 @@ import (
 	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
+	"ottla.dev/ottla/streams/internal/rows"
 )
 
 // A Table has the latest value of each key. Each task has the rows of one partition. The zero value is
@@ -74,13 +75,13 @@ func (s Stream[K, V]) ToTable(name string) Table[K, V] {
 func stored[K, V any](out *port[K, V], name, kind string) (Table[K, V], func(*graph.Task) *event.Rows[V]) {
 	out.values = serdeOr(out.b, out.values)
 	out.b.graph().DescribeStore(name, kind, shapeOf(out.keys), shapeOf(out.values))
-	rows := func(t *graph.Task) *event.Rows[V] {
+	kept := func(t *graph.Task) *event.Rows[V] {
 		return graph.Once(t, out.node, func() *event.Rows[V] {
 			return event.NewRows(t.Scope, name, formatOf(out.values))
 		})
 	}
-	open := func(t *graph.Task) event.Lookup[K, V] { return event.LookupRows(rows(t), formatOf(out.keys)) }
-	return Table[K, V]{port: out, open: open, store: name}, rows
+	open := func(t *graph.Task) event.Lookup[K, V] { return event.LookupRows(kept(t), formatOf(out.keys)) }
+	return Table[K, V]{port: out, open: open, store: name}, kept
 }
 
 func materialize[K, V any](in *port[K, V], step, name string, quiet bool) Table[K, V] {
@@ -88,12 +89,12 @@ func materialize[K, V any](in *port[K, V], step, name string, quiet bool) Table[
 	if step == "Materialize" { // it stores the same rows as ToTable, so one can replace the other
 		kind = "Table"
 	}
-	table, rows := stored(
+	table, kept := stored(
 		withValues[V](in, in.add(graph.Node{Step: step, Name: name, Keyed: true, Stores: plainStores(in.b, name)})),
 		name, kind)
 	in.read(func(t *graph.Task) event.Flow[K, V] {
 		options := event.TableOptions{Quiet: quiet, OmitOld: !t.NeedsOld(table.port.node)}
-		return event.Materialize(t.Scope, rows(t), formatOf(in.keys), options, table.port.flow(t))
+		return event.Materialize(t.Scope, kept(t), formatOf(in.keys), options, table.port.flow(t))
 	})
 	return table
 }
@@ -244,19 +245,29 @@ func coalesce[K, V any](in *port[K, V]) (*port[K, V], func(*graph.Task) *event.C
 // and then follows its topic regardless of time. It suits small tables that are looked up by any key.
 type GlobalTable[K, V any] struct {
 	b     *Builder
-	topic Topic[K, V]
+	topic Topic[K, V] // with the serdes of the store
+	store string
+	// section is the first byte of the keys of all rows, if the store has other entries too.
+	section string
+	origin  keyBytes
 }
 
 // GlobalTableOf returns the global table of a topic. Its store has the name of the topic.
 func GlobalTableOf[K, V any](b *Builder, topic Topic[K, V]) GlobalTable[K, V] {
-	entry, topic := globalEntries(b, topic.checked(b))
-	b.graph().AddGlobal(topology.Global{Topic: topic.Name, Store: topic.Name, Entry: entry})
-	return GlobalTable[K, V]{b, topic}
+	topic = topic.checked(b)
+	if src := rows.SourceOf(topic.Value); src != nil {
+		return globalRows(b, topic, src)
+	}
+	origin := keysOfTopic(topic.Name, topic.Key)
+	entry, kept := globalEntries(b, topic)
+	spec := topology.Global{Topic: topic.Name, Store: topic.Name, Entry: entry}
+	b.graph().AddGlobal(spec, inspectors(topic, origin)...)
+	return GlobalTable[K, V]{b: b, topic: kept, store: topic.Name, origin: origin}
 }
 
 // lookup decodes a row at each use, so that an invalid one fails only the records that need it.
 func (g GlobalTable[K, V]) lookup(t *graph.Task) event.Lookup[K, V] {
-	store := t.Context.Store(g.topic.Name)
+	store := t.Context.Store(g.store)
 	keys := formatOf(g.topic.Key)
 	values := formatOf(g.topic.Value)
 	var buf []byte

@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
+	"ottla.dev/ottla/streams/internal/rows"
 )
 
 // A Topic is the name of a topic with the serdes of its records. The same value serves to read, write
@@ -41,9 +42,20 @@ func (t Topic[K, V]) checked(b *Builder) Topic[K, V] {
 		t.Value = JSON[V]()
 	}
 	t.checkRegistrySerdes(b)
+	if rows.SourceOf(t.Key) != rows.SourceOf(t.Value) {
+		b.graph().Errorf("topic %q has only one of the two serdes of a call of formats.Rows", t.Name)
+	}
 	t.Key = identifiable(t.Key)
 	t.Value = identifiable(t.Value)
 	return t.withSubjects()
+}
+
+// writable is checked for an output.
+func (t Topic[K, V]) writable(b *Builder) Topic[K, V] {
+	if rows.SourceOf(t.Key) != nil || rows.SourceOf(t.Value) != nil {
+		b.graph().Errorf("the serdes of formats.Rows cannot write; use others, such as JSON")
+	}
+	return t.checked(b)
 }
 
 // A Record is a record with all of its parts.
@@ -197,13 +209,19 @@ func repartition[K, V any](in *port[K, V], spec topology.Repartition, keys Serde
 		kind = "GroupTableBy"
 	}
 	in.b.graph().DescribeRepartition(spec.Name, kind, shapeOf(keys), shapeOf(topic.Value))
-	return source(in.b, "From", topic, topology.Input{Internal: true}, format)
+	out := source(in.b, "From", topic, topology.Input{Internal: true}, format)
+	out.origin = in.originAs(keys)
+	return out
 }
 
 // partitioned returns the events of a port in the partitions of their keys, with keys as its serde.
 func partitioned[K, V any](in *port[K, V], name string, keys Serde[K]) *port[K, V] {
+	in.originAs(keys).meet()
 	if in.rekeyed || differentSerdes(in.keys, keys) {
 		return repartition(in, topology.Repartition{Name: name}, keys, false)
+	}
+	if !sameSerde(in.keys, keys) {
+		in.origin.place()
 	}
 	return recode(in, keys, in.values)
 }

@@ -3,6 +3,7 @@ package formats
 import (
 	"encoding/base64"
 	"fmt"
+	"reflect"
 	"strconv"
 	"sync"
 	"time"
@@ -18,6 +19,9 @@ import (
 
 // Auto returns a serde that reads every format into T, as package encoding/json would read the decoded payload. It
 // writes plain JSON, which it also reads, so equal keys of its topic and of what it writes can differ in their bytes.
+//
+// For the rows of a captured table, use [Rows]. The application stops if a join compares such keys, or if a table of
+// this serde meets a change event that it cannot apply.
 //
 // The subject, such as "orders-value", selects the context of schema IDs. The registry may be nil if no record has
 // a schema ID. An unavailable registry fails the task, and never makes a record a bad one.
@@ -35,7 +39,7 @@ func Auto[T any](registry *Registry, subject string) streams.Serde[T] {
 	if registry != nil {
 		codecs = registry.codecs
 	}
-	s := &autoSerde[T]{Serde: streams.JSON[T](), hasRegistry: registry != nil}
+	s := &autoSerde[T]{Serde: streams.JSON[T](), registry: registry, subject: subject}
 	s.decoders.New = func() any { return decode.NewForSubjects(codecs, subject, subject) }
 	return s
 }
@@ -43,11 +47,27 @@ func Auto[T any](registry *Registry, subject string) streams.Serde[T] {
 type autoSerde[T any] struct {
 	streams.Serde[T]           // for plain JSON
 	decoders         sync.Pool // a decoder is not safe for concurrent use
-	hasRegistry      bool
+	registry         *Registry
+	subject          string
 }
 
 // KeepsSchemaIDs tells package streams that equal keys can differ in the IDs of their schemas.
-func (s *autoSerde[T]) KeepsSchemaIDs() bool { return s.hasRegistry }
+func (s *autoSerde[T]) KeepsSchemaIDs() bool { return s.registry != nil }
+
+// Untyped lets package streams recognize change events.
+func (s *autoSerde[T]) Untyped() streams.Serde[any] { return Auto[any](s.registry, s.subject) }
+
+// Produced returns a key as Connect's JsonConverter writes it, for package streamstest.
+func (s *autoSerde[T]) Produced(topic string, key T) ([]byte, error) {
+	schema, payload, err := connectValue(reflect.ValueOf(&key).Elem(), true)
+	if err != nil {
+		return nil, err
+	}
+	if schema.Type == structType {
+		schema.Name = topic + ".Key"
+	}
+	return appendEnvelope(nil, schema, payload)
+}
 
 func (s *autoSerde[T]) Decode(data []byte, v *T) error {
 	return s.decode(&kgo.Record{Value: data}, decode.ValuePart, v)

@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/streams"
 	"ottla.dev/ottla/streams/formats"
+	"ottla.dev/ottla/streams/streamstest"
 )
 
 func ExampleAuto() {
@@ -30,6 +31,35 @@ func ExampleAuto() {
 	err := orders.Value.Decode([]byte(record), &order)
 	fmt.Println(order.Total, order.Day.Format(time.DateOnly), err)
 	// Output: 12.50 2026-01-31 <nil>
+}
+
+func ExampleRows() {
+	type Order struct {
+		Customer int64       `json:"customer"`
+		Total    json.Number `json:"total"`
+		Shipped  *time.Time  `json:"shipped"`
+	}
+	type Customer struct {
+		Name string `json:"name"`
+	}
+	orders := formats.Rows[int64, Order](nil, "shop.public.orders")
+	customers := formats.Rows[int64, Customer](nil, "shop.public.customers")
+
+	b := streams.NewBuilder()
+	bills := streams.JoinForeignKey(streams.TableOf(b, orders), streams.TableOf(b, customers), "bills",
+		func(_ int64, o Order) (int64, bool) { return o.Customer, true },
+		func(o Order, c Customer) string { return c.Name + " owes " + o.Total.String() })
+
+	d := streamstest.New(nil, b, streamstest.Partitions(3))
+	streamstest.Write(d, customers, 7, Customer{"Ann"})
+	streamstest.Write(d, orders, 1, Order{Customer: 7, Total: "12.50"})
+	fmt.Println(bills.Get(d.State(), 1))
+	streamstest.Truncate(d, customers)
+	_, found, _ := bills.Get(d.State(), 1)
+	fmt.Println(found)
+	// Output:
+	// Ann owes 12.50 true <nil>
+	// false
 }
 
 func ExampleAvro() {

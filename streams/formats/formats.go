@@ -1,6 +1,8 @@
 // Package formats has the serdes for the topics of Kafka Connect, Debezium and the serializers of a schema registry.
 //
-// [Auto] only reads such topics, in any format: JSON with or without Connect's schema envelope, and Avro, Protobuf and
+// [Rows] reads a captured table, a materialized view or a SQL table as Go structs.
+//
+// [Auto] only reads records, in any format: JSON with or without Connect's schema envelope, and Avro, Protobuf and
 // JSON Schema with a schema ID in the prefix or in a header. For Kafka's number serializers, use the serdes of package
 // streams.
 //
@@ -62,12 +64,15 @@ import (
 	"ottla.dev/ottla/streams"
 )
 
-// An Option configures a serde that writes schema IDs.
+// An Option configures a serde that writes schema IDs, or [Rows].
 type Option func(*options)
 
 type options struct {
 	subject    string
 	lookupOnly bool
+
+	placeholder string
+	partial     bool
 }
 
 // Subject sets the subject, instead of TOPIC-key or TOPIC-value. For Confluent's RecordNameStrategy, pass the full name

@@ -67,6 +67,9 @@ func (s *serde[T]) ForTopic(part graph.TopicPart) streams.Serde[T] {
 func (s *serde[T]) Local() streams.Serde[T] { return s.values.local() }
 func (s *serde[T]) Err() error              { return s.err }
 
+// Untyped lets package streams recognize change events.
+func (s *serde[T]) Untyped() streams.Serde[any] { return Auto[any](s.registry, s.subject) }
+
 // A setupError is a failure that is not the fault of a record. It matches graph.ErrUnavailable, which keeps it from the
 // error policy, but its text does not claim an outage.
 type setupError struct{ error }

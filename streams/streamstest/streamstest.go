@@ -9,6 +9,10 @@
 // That includes the calls of [streams.Call], whose pauses take real time.
 // The application ID is "app". A [Driver] is not safe for concurrent use.
 //
+// Records have the bytes of a real topic. Those of formats.Rows are Debezium's change events, and the keys of
+// formats.Auto have a schema, as Connect writes them. For a topic with other bytes, write with a Topic of the same name
+// and other serdes.
+//
 // If the program's serdes need a schema registry, [ottla.dev/ottla/ottlatest/registrytest.NewInMemory] starts one.
 //
 // To run the main tests of this package:
@@ -26,6 +30,7 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams"
 	"ottla.dev/ottla/streams/internal/graph"
+	"ottla.dev/ottla/streams/internal/rows"
 )
 
 // An Option configures a Driver.
@@ -34,6 +39,7 @@ type Option func(*settings)
 type settings struct {
 	driver     driver.Config
 	watermarks bool
+	accepted   []string
 }
 
 // Partitions sets the partition count of the named topics, or without names that of all others. The
@@ -70,6 +76,9 @@ func Watermarks(idle time.Duration) Option {
 func Idle(idle time.Duration) Option {
 	return func(s *settings) { s.driver.Idle = idle.Milliseconds() }
 }
+
+// AcceptChanges sets [streams.Config.AcceptChanges].
+func AcceptChanges(entries ...string) Option { return func(s *settings) { s.accepted = entries } }
 
 // Range sets [streams.Config.From] and [streams.Config.Until]. A zero time means no bound. The run ends
 // only with [Driver.End].
@@ -112,6 +121,7 @@ func New(tb testing.TB, b *streams.Builder, opts ...Option) *Driver {
 	t, err := (*graph.Builder)(b).Topology(graph.Options{
 		Watermarks: s.watermarks || s.driver.Idle > 0, IdleOnly: s.driver.Idle > 0 && !s.watermarks,
 		Bounded: s.driver.From > 0 || s.driver.Until > 0, From: s.driver.From, Calls: new(sync.WaitGroup),
+		AcceptChanges: s.accepted,
 	})
 	d.check(err)
 	d.namesTopics = (*graph.Builder)(b).NamesTopics()
@@ -240,7 +250,7 @@ func TryWrite[K, V any](d *Driver, topic streams.Topic[K, V], records ...streams
 			raw.Headers = append(raw.Headers, topology.Header(h))
 		}
 		if !r.NullKey {
-			raw.Key, err = topic.Key.Append([]byte{}, r.Key)
+			raw.Key, err = producedKey(topic, r.Key)
 		}
 		if err == nil && !r.Tombstone {
 			raw.Value, err = topic.Value.Append([]byte{}, r.Value)
@@ -253,6 +263,33 @@ func TryWrite[K, V any](d *Driver, topic streams.Topic[K, V], records ...streams
 		}
 	}
 	return d.driver.Commit()
+}
+
+// producedKey returns a key as the topic's producers write it, which for formats.Auto is not as the serde writes it.
+func producedKey[K, V any](topic streams.Topic[K, V], key K) ([]byte, error) {
+	if serde, ok := topic.Key.(interface {
+		Produced(topic string, key K) ([]byte, error)
+	}); ok {
+		return serde.Produced(topic.Name, key)
+	}
+	return topic.Key.Append([]byte{}, key)
+}
+
+// Truncate writes the events with which change capture empties a table, to a topic of formats.Rows.
+func Truncate[K, V any](d *Driver, topic streams.Topic[K, V]) {
+	d.helper()()
+	src := rows.SourceOf(topic.Value)
+	i := d.driver.Layout().Index(topic.Name)
+	if src == nil || i < 0 {
+		d.check(fmt.Errorf("the program does not read topic %q with formats.Rows", topic.Name))
+		return
+	}
+	r := src.Truncation
+	r.Time = d.driver.Now()
+	for partition := range d.driver.Layout().Topics[i].Partitions {
+		d.check(d.driver.WriteTo(topic.Name, partition, r))
+	}
+	d.check(d.driver.Commit())
 }
 
 // write leaves the last bytes of the key out of the choice of the partition, as a step does for a window.

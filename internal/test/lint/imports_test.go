@@ -134,7 +134,8 @@ var fences = []fence{
 	},
 	{
 		module + "/internal/sql/...",
-		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/test/sqlsuite " + serviceCommands,
+		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/test/sqlsuite streams/formats " +
+			serviceCommands,
 		"SQL is not part of the core build",
 	},
 	{

@@ -61,6 +61,8 @@ type Source struct {
 	// Raw is set for the topics of a foreign-key join, which have their own format.
 	Raw  bool
 	Open func(*Task) func([]topology.Record) error
+	// Inspectors test the records before the node gets them.
+	Inspectors []Inspector
 }
 
 // Builder is a program.
@@ -77,6 +79,9 @@ type Builder struct {
 	contents     []held
 	batch        int
 	frozen       atomic.Bool
+
+	checks           []Check
+	globalInspectors [][]Inspector // for each of globals
 }
 
 // ErrorHandler is the error policy of a program.
@@ -188,9 +193,10 @@ func (b *Builder) AddRepartition(r topology.Repartition) {
 }
 
 // AddGlobal declares a global table.
-func (b *Builder) AddGlobal(g topology.Global) {
+func (b *Builder) AddGlobal(g topology.Global, inspectors ...Inspector) {
 	b.Claim("store", g.Store)
 	b.globals = append(b.globals, g)
+	b.globalInspectors = append(b.globalInspectors, inspectors)
 }
 
 // Values returns a map in which package streams keeps a value for each type.

@@ -21,6 +21,8 @@ type Options struct {
 	From int64
 	// Calls counts the goroutines of Call steps. It may be nil if the program has none.
 	Calls *sync.WaitGroup
+	// AcceptChanges has the entries that turn tests of the inputs off.
+	AcceptChanges []string
 }
 
 // plan is a sub-topology with its nodes.
@@ -33,6 +35,8 @@ type plan struct {
 	idle    bool    // Options.IdleOnly
 	program []*Node // the nodes of all sub-topologies
 
+	accepted []string // Options.AcceptChanges
+
 	running *sync.WaitGroup // Options.Calls
 	slots   sync.Map        // from a node to its calls.Config.Slots, which all tasks of the instance share
 }
@@ -43,7 +47,7 @@ func (b *Builder) Topology(o Options) (*topology.Topology, error) {
 		return nil, err
 	}
 	b.frozen.Store(true)
-	t := &topology.Topology{Globals: b.globals, Watermarks: o.Watermarks}
+	t := &topology.Topology{Globals: b.inspectedGlobals(o), Watermarks: o.Watermarks}
 	ordered := b.orderedTopics(o)
 	for _, r := range b.repartitions {
 		r.Ordered = ordered[r.Name]
@@ -100,6 +104,7 @@ func (b *Builder) plans(o Options) (plans []*plan) {
 }
 
 func (p *plan) complete(o Options, batch int) {
+	p.accepted = o.AcceptChanges
 	p.policy = event.Policy{Batch: batch, Watermarks: o.Watermarks, Replay: o.Watermarks || o.Bounded}
 	if p.onError.Topic != "" {
 		p.addOutput(topology.Output{Topic: p.onError.Topic})

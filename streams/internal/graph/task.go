@@ -77,7 +77,8 @@ func (t *Task) openSources() (err error) {
 	p := t.plan
 	for _, n := range p.nodes {
 		if i := p.input(n); i >= 0 {
-			source := n.Source.Open(t)
+			run := Inspection{t.Context.Partition(), reachesTable(p.program, n), p.accepted}
+			source := run.inspected(n.Source.Inspectors, n.Source.Open(t))
 			if p.from > 0 && p.Inputs[i].Table && !n.Source.Table {
 				source = since(p.from, source)
 			}

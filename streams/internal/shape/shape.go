@@ -71,7 +71,7 @@ func kinds() []string {
 		"another step", "Count", "Reduce", "Aggregate", "windowed Count", "windowed Reduce", "windowed Aggregate",
 		"Count of a table", "Reduce of a table", "Aggregate of a table", "Table", "VersionedTable", "Suppress",
 		"Join", "LeftJoin", "OuterJoin", "JoinForeignKey", "LeftJoinForeignKey", "NewStore", "NewTimers",
-		"Repartition", "GroupTableBy", "Subscribe", "Respond",
+		"Repartition", "GroupTableBy", "Subscribe", "Respond", "CurrentRows",
 	}
 }
 
