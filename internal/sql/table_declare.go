@@ -131,7 +131,13 @@ func inspectRows(ctx context.Context, s syntax.Statement, t Table, o Options) (T
 	// If the topic has change events now, any other record in it is a stray. Otherwise a transform unwraps the events,
 	// and plain rows are expected.
 	t.OnlyEvents = isDebezium && newest.isEvent
-	if t.InferredColumns {
+	switch {
+	case t.InferredColumns && isDebezium && newest.hasDocuments:
+		// Every collection has the same two columns, so later records cannot change them.
+		t.InferredColumns = false
+		t.Columns = documentColumns()
+		t.PrimaryKey = b.keyColumns(t, s.Key)
+	case t.InferredColumns:
 		t.Columns = b.inferColumns(s, t, newest, found)
 		t.PrimaryKey = b.keyColumns(t, s.Key)
 	}

@@ -48,6 +48,11 @@ func eventKind(op change.Op, r *kgo.Record) engine.EventKind {
 	return engine.Upsert
 }
 
+// documentColumns returns the columns of a table of MongoDB's change events.
+func documentColumns() []TableColumn {
+	return []TableColumn{{Name: "id", Type: "text"}, {Name: DocumentColumn, Type: "jsonb"}}
+}
+
 // keepsDocuments reports whether the table's columns are the key of MongoDB's events, and DocumentColumn.
 func (f *rowFormat) keepsDocuments() bool {
 	return len(f.Columns) == 2 && f.Columns[0].Name == "id" && f.Columns[1].Name == DocumentColumn
@@ -56,7 +61,7 @@ func (f *rowFormat) keepsDocuments() bool {
 // documentRow returns a row whose DocumentColumn is a document. Without a schema, an event has that as JSON text.
 func documentRow(document value.Value) value.Value {
 	if document.Kind == value.Text {
-		document, _ = value.ParseJSON(document.S)
+		document, _ = value.ParseJSON(change.DocumentJSON(document.S))
 	}
 	if document.Kind != value.Object {
 		return value.Value{}

@@ -140,6 +140,8 @@ func readHistory(ctx context.Context, r Reader, f func(*kgo.Record) error) error
 // shape is the structure of a table as one record, or the schema registry, shows it.
 type shape struct {
 	isEvent bool
+	// hasDocuments marks a change event of MongoDB, whose schema has the document as one text.
+	hasDocuments bool
 	// isDelete means that the schema may be outdated. When a connector finds a row in the topic that its database no
 	// longer has, it writes a delete with the schema of that row's last record.
 	isDelete bool
@@ -184,6 +186,8 @@ func shapeOf(d *decode.Decoder, values *decode.Values, r *kgo.Record) (s shape, 
 	s.losesTypes = losesTypes(p.Format, p.Schema)
 	if isEvent {
 		s.row = p.Schema.Field("after")
+		event, _ := change.ReadEnvelope(values, &fields) // an invalid event has its source too
+		s.hasDocuments = event.Source.HasDocuments()
 		s.emitted = fields.Time
 		s.isDelete = fields.Code == change.Deleted
 	}

@@ -153,4 +153,8 @@ func TestTableOfDocuments(t *testing.T) {
 		`{"id":"2"}`, event("d", "null"))
 	u.expect("Created table d.", "CREATE TABLE d (id text PRIMARY KEY, document jsonb) WITH (format = 'debezium')")
 	u.expect("1|5", "SELECT id, document->>'total' FROM d")
+	u.expect("Created table inferred.", "CREATE TABLE inferred WITH (topic = 'd', format = 'debezium')")
+	u.expect("1|5", "SELECT id, document->>'total' FROM inferred")
+	u.write("d", `{"id":"1"}`, event("u", `"{\"_id\": 1,\"total\": NaN}"`))
+	u.expect("1|NaN", "SELECT id, document->'total'->>'$numberDouble' FROM d")
 }
