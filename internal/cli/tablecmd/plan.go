@@ -196,7 +196,8 @@ func (s *survey) add(d *decode.Decoder, r *kgo.Record) {
 	s.values.add(format, r)
 	s.scalars = s.scalars || p.Typed() && p.Value().Kind != value.Object
 	s.view = s.view || hasHeader(r, sqlViewHeader)
-	isCaptured := change.IsRowSchema(schemaName(&key), schemaName(&p))
+	// SpoolDir names its schemas as Debezium does, but its key has no fields unless the user has chosen some.
+	isCaptured := change.IsRowSchema(schemaName(&key), schemaName(&p)) && len(membersOf(&key)) > 0
 	isEnvelope := fields.IsEnvelope() && fields.Code.Op() != change.None
 	s.events = s.events || isEnvelope || isCaptured || fields.IsUnwrapped()
 	members := membersOf(&p)
@@ -356,6 +357,9 @@ func (p *tablePlan) chooseMode(ctx context.Context, source *tableSource, seen *s
 	case seen.view:
 		p.upsert = true
 		p.reason = "the rows of the view change"
+	case source.isKeyedTable:
+		p.upsert = true
+		p.reason = "the SQL table has a primary key"
 	case seen.events && seen.keyless:
 		p.reason = "the change events have no keys"
 	case seen.events:

@@ -37,6 +37,10 @@ func TestSurveyOfUnwrappedEvents(t *testing.T) {
 			t.Errorf("%s: got events=%t", name, s.events)
 		}
 	}
+	const emptyKey = `{"schema":{"type":"struct","name":"shop.t.Key","fields":[]},"payload":{}}`
+	if s := surveyOf([]byte(emptyKey), fmt.Sprintf(row, "shop.t.Value")); s.events {
+		t.Error("a row whose key has no fields counts as a change event")
+	}
 	for key, want := range map[string]bool{`{"id":1}`: false, `{"id":2}`: true, `{"user":1}`: true, "a": true} {
 		if s := surveyOf([]byte(key), `{"id":1}`); s.foreignKeys != want {
 			t.Errorf("%s: got foreignKeys=%t", key, s.foreignKeys)

@@ -42,6 +42,8 @@ type tableSource struct {
 	registry   command.Endpoint
 	decoder    *decode.Decoder
 	timeout    time.Duration
+	// isKeyedTable is set if CREATE TABLE has created the topic for a table with a primary key.
+	isKeyedTable bool
 }
 
 // An offsetRange is the offsets of a partition from start up to, but without, end.

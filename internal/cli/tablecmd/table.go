@@ -23,6 +23,8 @@ import (
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/catalog"
+	sqlcatalog "ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker/spec"
 )
@@ -31,9 +33,9 @@ const tableLong = `Keeps an Apache Iceberg table equal to a topic. It creates a 
 earliest offset, waits until the table has the records that the topic has now, and prints how to
 open the table in DuckDB, pyiceberg and Spark. The connector then keeps running.
 
-A compacted topic, Debezium's change events and a materialized view with changing rows give an
-Iceberg table with the latest row of each key. Any other topic gives a row for each record. The
-format is taken from the first and last records.
+A compacted topic, Debezium's change events, a SQL table with a primary key and a materialized view
+with changing rows give an Iceberg table with the latest row of each key. Any other topic gives a
+row for each record. The format is taken from the first and last records.
 
 It needs a Connect worker and an Iceberg catalog. A node runs both with ottla.services.enable=true,
 which is the default without a properties file. For another catalog, add
@@ -191,6 +193,7 @@ func (c *tableCommand) create(ctx context.Context, source *tableSource, chosen m
 	if err != nil { // it names the settings if there is no catalog
 		return err
 	}
+	source.isKeyedTable = c.isKeyedTable(ctx)
 	plan, err := source.plan(ctx, c.format, chosen)
 	// The sink checks a table that has rows, and one that this command cannot see.
 	_, exists := c.tableIn(report)
@@ -352,4 +355,14 @@ func (c *tableCommand) printResult(ctx context.Context, source *tableSource) err
 		fmt.Fprintf(c.h.Out, "\n%s:\n  %s\n", example.Engine, text)
 	}
 	return nil
+}
+
+// isKeyedTable reports whether SQL has created the topic for a table with a primary key. Such a topic is not compacted,
+// and an update looks like an insert, so only SQL's catalog shows that a record replaces a row.
+func (c *tableCommand) isKeyedTable(ctx context.Context) bool {
+	s := session.Session{Connect: c.connection.Client, Timeout: c.connection.Timeout()}
+	entries, _ := s.Entries(ctx) // without the right to read the catalog, the records decide
+	return slices.ContainsFunc(entries, func(e sqlcatalog.Entry) bool {
+		return e.Kind == sqlcatalog.Table && e.Table.Topic == c.topic && e.TopicID != nil && len(e.Table.PrimaryKey) > 0
+	})
 }
