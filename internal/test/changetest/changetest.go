@@ -1,6 +1,9 @@
 // Package changetest has the records on whose meaning all readers of change events must agree. The tests of the
 // model, of SQL, of the Iceberg sink, of the console and of `ottla topic table` read the same cases, so a rule that is
 // added here cannot be missing from one of them.
+//
+// The package also has the tables that compat/matrix sends through every writer to every reader: [Values], [Limits]
+// and [History]. Their expected content comes from [Table.After], which uses none of Ottla's code.
 package changetest
 
 import "ottla.dev/ottla/internal/data/change"

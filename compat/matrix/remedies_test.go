@@ -1,0 +1,91 @@
+package matrix_test
+
+import (
+	"slices"
+	"strings"
+
+	ct "ottla.dev/ottla/internal/test/changetest"
+)
+
+// An attempt is one table on its way from a writer to a reader, with the remedies so far.
+type attempt struct {
+	writer             *writer
+	reader             *reader
+	table              ct.Table
+	ofWriter, ofReader settings
+	followed           []string
+}
+
+// A remedy is a way on that a rejection names.
+type remedy struct {
+	named string // the words of the rejection
+	// apply changes the attempt, and reports whether the remedy is open to it.
+	apply func(a *attempt) bool
+}
+
+// asText is the setting with which readSQL declares its columns for numbers as text.
+const asText = "declare as text"
+
+const transforms = "org.apache.kafka.connect.transforms."
+
+// remedies are in the order of preference. A remedy that skips records is here only for a reader that cannot show them.
+var remedies = []remedy{
+	{"optional.for.nullables", setInWriter(settings{"value.converter.optional.for.nullables": "true"})},
+	{"decimal.handling.mode", setInWriter(settings{"decimal.handling.mode": "string"})},
+	{"use a converter that has schemas", writeSchemas},
+	{"declare it as text", setInReader(settings{asText: "true"})},
+	{"ottla.collection.drop.handling.mode", setInReader(settings{"ottla.collection.drop.handling.mode": "truncate"})},
+	{"behavior.on.null.values", setInReader(settings{"behavior.on.null.values": "ignore"})},
+	{"or JsonFormat", setInReader(settings{"format.class": "io.confluent.connect.s3.format.json.JsonFormat"})},
+	{"has no body to send", setInReader(settings{
+		"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "tombstones",
+		"errors.deadletterqueue.topic.replication.factor": "1",
+	})},
+	{"ExtractField$Key", setInReader(settings{
+		"transforms": "key", "transforms.key.type": transforms + "ExtractField$Key", "transforms.key.field": ct.ID,
+	})},
+	{"HoistField", setInReader(settings{
+		"transforms": "key", "transforms.key.type": transforms + "HoistField$Key", "transforms.key.field": ct.ID,
+	})},
+}
+
+// follow applies the first new remedy that a rejection names, and reports whether there was one.
+func (a *attempt) follow(rejection error) bool {
+	for _, r := range remedies {
+		if strings.Contains(rejection.Error(), r.named) && !slices.Contains(a.followed, r.named) && r.apply(a) {
+			a.followed = append(a.followed, r.named)
+			return true
+		}
+	}
+	return false
+}
+
+// setInWriter has the table written again with other settings, even if a reader has named them.
+func setInWriter(s settings) func(*attempt) bool {
+	return func(a *attempt) bool {
+		a.ofWriter = merged(a.ofWriter, s)
+		return true
+	}
+}
+
+func setInReader(s settings) func(*attempt) bool {
+	return func(a *attempt) bool {
+		a.ofReader = merged(a.ofReader, s)
+		return true
+	}
+}
+
+// writeSchemas changes to the same writer in its first format with a schema, if it has one.
+func writeSchemas(a *attempt) bool {
+	family, _, _ := strings.Cut(a.writer.name, "/")
+	for _, w := range writers() {
+		for _, table := range w.tables() {
+			if strings.HasPrefix(w.name, family+"/") && w.format.hasSchema && table.Name == a.table.Name {
+				a.writer = w
+				a.table = table
+				return true
+			}
+		}
+	}
+	return false
+}
