@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/iceberg/internal/rows"
+	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/internal/iceberg"
 )
@@ -112,6 +113,7 @@ func schemaProperties() connect.ConfigDef {
 		},
 		flag(forceOptionalProperty, "Make all new columns optional."),
 		flag(ignoreCaseProperty, "Match fields with columns regardless of case."),
+		badrecord.StandIns(""),
 		{
 			Name:    rows.UnknownFieldsProperty,
 			Default: "reject",
@@ -265,5 +267,7 @@ func newSchemaRules(cfg connect.Config) rows.Rules {
 		IgnoreUnknown: !evolve && ignore,
 		IgnoreEmpty:   ignore,
 		WideAsText:    cfg.String(nameFormatProperty) != "",
+
+		AcceptStandIns: badrecord.AcceptsStandIns(cfg),
 	}
 }

@@ -23,6 +23,7 @@ import (
 	_ "embed"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/badrecord"
 )
 
 //go:embed doc.md
@@ -44,7 +45,7 @@ func Plugins() connect.Plugins {
 		CreateTables:    createTables,
 		Tasks:           tasks,
 		PluginDefaults:  connect.KeepNulls(),
-		EarlierDefaults: []connect.EarlierDefault{earlierTombstones()},
+		EarlierDefaults: []connect.EarlierDefault{earlierTombstones(), badrecord.EarlierStandIns()},
 		// Records of aborted transactions must not become rows.
 		ConsumerDefaults: map[string]string{"isolation.level": "read_committed"},
 		Sink: func(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {

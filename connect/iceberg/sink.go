@@ -182,8 +182,7 @@ func (s *sink) reject(ctx context.Context, r *connect.SinkRecord, cause error) e
 }
 
 func (s *sink) put(ctx context.Context, r *connect.SinkRecord) error {
-	// The rows of Ottla's materialized views are schemaless JSON, and have their SQL types in a header.
-	if err := restoreKinds(r); err != nil {
+	if err := restoreValues(r); err != nil {
 		return err
 	}
 	tables, err := s.route(ctx, r)

@@ -132,8 +132,9 @@ func (u *upserter) loadOwners(ctx context.Context) error {
 }
 
 func (u *upserter) recallOwner(ctx context.Context, r *connect.SinkRecord) error {
+	invalidValues := restoreValues(r)
 	c, invalid := parseChange(r, u.task.cdcField)
-	if invalid != nil || c.op != opUpsert || !u.task.wasRoutedTo(u.table, r, &c) {
+	if invalidValues != nil || invalid != nil || c.op != opUpsert || !u.task.wasRoutedTo(u.table, r, &c) {
 		return nil
 	}
 	key, err := u.changedKey(ctx, &c)

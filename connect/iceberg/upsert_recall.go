@@ -133,7 +133,7 @@ func (u *upserter) reread(ctx context.Context, key string, from, to checkpoint) 
 			fields := scanChange(r.Value)
 			firstTime = min(firstTime, timeOf(r, &fields))
 		}
-		invalidKinds := restoreKinds(r)
+		invalidKinds := restoreValues(r)
 		c, invalid := parseChange(r, u.task.cdcField)
 		// As in upsertTask.setCurrent, the tombstone after a delete event is no change of its own. If the first record
 		// is a tombstone, its delete event precedes the range.

@@ -165,7 +165,7 @@ func (v *verification) verifiedTableOf(t *table) *verifiedTable {
 }
 
 func (v *verification) add(ctx context.Context, r *connect.SinkRecord) error {
-	if err := restoreKinds(r); err != nil {
+	if err := restoreValues(r); err != nil {
 		return err
 	}
 	destinations, err := v.route(ctx, r)

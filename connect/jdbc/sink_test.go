@@ -25,6 +25,7 @@ func sinkTests() map[string]func(*db) {
 		"shared": tableOfAnotherTask, "json": structAsJSON,
 		"similar": similarKeys, "quoted": quotedTableNames, "strings": stringValues, "decimals": longDecimals,
 		"required": requiredColumns, "nullable": nullableColumns, "losses": inexactValues,
+		"exact":   exactValues,
 		"created": createdColumns, "missing": rowsWithoutTheirLargeValue, "repeated": repeatedRecords,
 		"absent": absentFields, "loaded": snapshotInBulk, "cyclic": cyclicForeignKeys, "triggers": triggersOfACopy,
 		"cascade": cascadingDeletes, "topic": errorsOfOneTopic,

@@ -99,6 +99,7 @@ func newDecoder(s *scan, registry decode.Registry) *decoder {
 	d.selector = rawjson.NewSelector()
 	d.byFolded = map[string][]int{}
 	if s.table != nil {
+		d.payloads.CastsText = s.table.Debezium
 		d.table = newTableDecoder(s.table, s.topic, d.payloads)
 	}
 	for i, c := range layout {

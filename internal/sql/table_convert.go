@@ -30,6 +30,7 @@ type encoding struct {
 	hasSchema bool   // the decoder has already applied the logical types
 	protobuf  bool   // ProtobufConverter may write Debezium's logical types as plain numbers and text
 	exact     bool   // a value that SQL cannot hold fails the queries that read it, and is not NULL
+	standIns  bool   // the record has exact values, which the decoder has put in place of their stand-ins
 	documents bool   // JSON's null is a value of a JSON column, and is not read as NULL
 	logical   string // the name of the value's schema, if it has one
 	connector string // such as "mysql"; "" if unknown
@@ -77,7 +78,7 @@ func (c *typedColumn) convert(v value.Value, enc encoding) (value.Value, error) 
 	// If the source database really has this value, the change is valid, and only this column is lost. Otherwise the
 	// record is broken.
 	level := invalidValue
-	if enc.debezium && (enc.hasSchema || isNotFinite(written) || outOfRange) {
+	if enc.debezium && (enc.hasSchema || enc.standIns || isNotFinite(written) || outOfRange) {
 		level = lostValue
 	}
 	return value.Value{}, faultf(level, "column %s is %s, and cannot have the %s%s",
@@ -106,6 +107,8 @@ func (c *typedColumn) advice(v value.Value, enc encoding) string {
 	case enc.exact && (isNotFinite(v) || c.typ.Kind.Class() == value.Timestamp && v.Kind == value.Text):
 		return "; SQL has no NaN or infinity, and only the years 1 to 9999: change the value, leave the column out " +
 			"of the query, or declare it as text"
+	case enc.exact && enc.standIns:
+		return "; leave the column out of the query, or declare it with a type that holds the value, such as text"
 	case enc.exact && enc.hasSchema:
 		return "; if its type has changed, " + snapshotAdvice + ", and create the view or the declared table again"
 	case isNotFinite(v):

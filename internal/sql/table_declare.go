@@ -162,9 +162,6 @@ func inspectRows(ctx context.Context, s syntax.Statement, t Table, o Options) (T
 			"0 or ''; set value.converter.optional.for.nullables=true in the connector, and take a new snapshot",
 			t.Topic))
 	}
-	if isDebezium {
-		warnOfIntervals(t.Topic, newest.row, o.Warn)
-	}
 	return t, checkRecords(ctx, t, newest, o)
 }
 
@@ -192,27 +189,6 @@ func (t *Table) RecallFormat(statement string) {
 		if strings.EqualFold(option.Name.Text, "format") {
 			t.HasSchema = slices.Contains([]string{"avro", "protobuf"}, strings.ToLower(option.Value.Text))
 		}
-	}
-}
-
-// microDuration is the schema of an interval that the connector has converted to microseconds.
-const microDuration = "io.debezium.time.MicroDuration"
-
-// warnOfIntervals names the columns whose intervals cannot have months.
-func warnOfIntervals(topic string, row *decode.Schema, warn func(string)) {
-	if row == nil {
-		return
-	}
-	var intervals []string
-	for _, f := range row.Fields {
-		if f.Schema.Name == microDuration {
-			intervals = append(intervals, syntax.Printable(syntax.Quote(f.Name)))
-		}
-	}
-	if len(intervals) > 0 {
-		warn(fmt.Sprintf("topic %s: a month in %s suspends its table or reads "+
-			"as 30.4375 days; to keep months, set interval.handling.mode=string in the connector, and take a new snapshot",
-			topic, strings.Join(intervals, ", ")))
 	}
 }
 

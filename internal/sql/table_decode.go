@@ -184,6 +184,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	t.payload = p
 	t.enc = encoding{debezium: t.Debezium, exact: t.Exact, documents: t.Documents, hasSchema: p.Schema != nil}
 	t.enc.protobuf = p.Format == decode.Protobuf
+	t.enc.standIns = decode.HasExactValues(r)
 	if err != nil {
 		return e, requireSchema(r, decode.ValuePart, err)
 	}

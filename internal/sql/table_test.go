@@ -301,7 +301,7 @@ func TestCreateTableChecksRecords(t *testing.T) {
 		{create: `t` + debezium, line: withField(`"optional":true,"default":0`)},
 		{create: `t (id int, c text)` + debezium, line: padded, warns: "looks like a char(3)"},
 		{create: `t (id int, c char(3))` + debezium, line: padded},
-		{create: `t` + debezium, line: withField(`"name":"io.debezium.time.MicroDuration"`), warns: "a month in n"},
+		{create: `t` + debezium, line: withField(`"name":"io.debezium.time.MicroDuration"`)},
 		{create: `t` + debezium, fails: "has no rows"},
 		{create: `t` + debezium, line: schemaless, fails: "have no schema; declare them"},
 		{create: `t` + debezium, line: keyless, fails: "cannot infer the key"},

@@ -49,7 +49,6 @@ func warningReasons() map[string]string {
 		"sql presenter":                 "the user has asked for NULL in place of errors",
 		"sql Push":                      "the record is no row, or the user skips such records, or a view counts it",
 		"sql inspectRows":               "a setting of the connector has decided what the records have",
-		"sql warnOfIntervals":           "a setting of the connector has decided what the records have",
 		"sql checkRecords":              ofCreate,
 	}
 }

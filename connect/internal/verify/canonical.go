@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/internal/data/exact"
 )
@@ -39,6 +40,12 @@ func appendCanonical(dst []byte, schema *connect.Schema, value any) []byte {
 			return append(append(dst, TrimFraction(v[:len(v)-1])...), 'Z')
 		}
 		return append(dst, v...)
+	// Records from before there were exact values have only the stand-in, which is right if it is equivalent.
+	case exactvalue.Value:
+		if v.Equivalent {
+			return appendCanonical(dst, schema, v.StandIn)
+		}
+		return append(dst, v.Text...)
 	case []byte:
 		return append(dst, v...)
 	case float32:
@@ -155,6 +162,9 @@ func label(id Row) string {
 	parts := make([][]byte, len(id))
 	for i, f := range id {
 		value := f.Value
+		if v, isExact := value.(exactvalue.Value); isExact {
+			value = v.Text
+		}
 		if v, isStruct := value.(*connect.Struct); isStruct {
 			if number, isNumber := variableScaleDecimal(v); isNumber {
 				value = number

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/internal/data/change"
 )
 
@@ -138,6 +139,9 @@ func (c *capture) topic(ctx context.Context, name string) (*capturedTopic, error
 
 // parse interprets a record of the topic, or of the read of a table.
 func (c *capture) parse(r *connect.SinkRecord) (Change, error) {
+	if err := exactvalue.Attach(&r.Record); err != nil {
+		return Change{}, err
+	}
 	parsed, err := c.run.Parse(r)
 	switch {
 	case err != nil, parsed.Op == change.None, parsed.Op == change.Truncate:

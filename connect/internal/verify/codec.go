@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/cache"
 	"ottla.dev/ottla/connect/internal/reshape"
 )
@@ -51,6 +52,7 @@ const (
 	tagArray
 	tagMap
 	tagStruct
+	tagExact
 )
 
 // appendSchema appends the number of a schema, which is 0 for none.
@@ -151,6 +153,8 @@ func (c *codec) appendValue(dst []byte, value any) []byte {
 		return dst
 	case *connect.Struct:
 		return c.appendValues(c.appendSchema(append(dst, tagStruct), v.Schema), v.Values)
+	case exactvalue.Value:
+		return c.appendValue(appendSized(c.appendValue(append(dst, tagExact), v.StandIn), v.Text), v.Equivalent)
 	}
 	return appendSized(append(dst, tagString), convert.ToString(value))
 }
@@ -240,6 +244,8 @@ func (d *decoder) value() any {
 		return entries
 	case tagStruct:
 		return &connect.Struct{Schema: d.schema(), Values: d.values()}
+	case tagExact:
+		return exactvalue.Value{StandIn: d.value(), Text: string(d.sized()), Equivalent: d.value() == true}
 	}
 	return nil
 }

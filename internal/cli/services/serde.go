@@ -103,6 +103,9 @@ func detectedJSON(d *decode.Decoder, r *kgo.Record, part decode.Part) ([]byte, e
 	if p.Typed() {
 		return p.AppendJSON(nil), nil
 	}
+	if decode.HasExactValues(r) && p.Format == decode.Plain {
+		return rawjson.Compact([]byte(p.Text)), nil
+	}
 	return rawjson.Compact(part.Of(r)), nil
 }
 

@@ -130,6 +130,8 @@ func (d *Decoder) detect(r *kgo.Record, part decode.Part) Payload {
 		p.Schema = decoded.ID
 		p.InHeader = frame.InHeader
 		return p
+	case isText && decode.HasExactValues(r):
+		return textOrJSON(data, decoded.Text)
 	case isText:
 		return textOrJSON(data, text)
 	}

@@ -25,6 +25,10 @@ const (
 
 // Decoder decodes the records of one topic. It caches their schemas.
 type Decoder struct {
+	// CastsText is set by a reader that knows the types of the fields. In a record without a schema it then gets the
+	// text of an exact value even if the stand-in is equivalent.
+	CastsText bool
+
 	registry  Registry
 	subjects  [2]string // by Part
 	codecs    map[Lookup]*Codec
@@ -65,6 +69,18 @@ func IsPlainJSON(r *kgo.Record) bool {
 }
 
 func (d *Decoder) decode(r *kgo.Record, part Part) (Payload, error) {
+	header := exactHeader(r)
+	if header == nil {
+		return d.decodeBytes(r, part)
+	}
+	p, err := d.decodeBytes(r, part)
+	if err == nil && p.Format != Null {
+		err = d.useExactValues(&p, header, part)
+	}
+	return p, err
+}
+
+func (d *Decoder) decodeBytes(r *kgo.Record, part Part) (Payload, error) {
 	data := part.Of(r)
 	if data == nil {
 		return Payload{}, nil

@@ -147,11 +147,14 @@ func (d *Decoder) Select(width int, pathsIn func(*Schema) ([]Path, bool)) *Selec
 // Read sets the selected columns of an empty row. Their text may point into the record.
 //
 // If Read reports false, the row is still empty, and the caller must use Decoder.Value, which also has the error. That
-// is the case for a damaged record, for one that is no struct of Avro or Protobuf, and for one whose schema the decoder
-// has not looked up yet.
+// is the case for a damaged record, for one that is no struct of Avro or Protobuf or has exact values, and for one whose
+// schema the decoder has not looked up yet.
 func (s *Selection) Read(r *kgo.Record, row value.Row) bool {
 	frame, framed := FrameOf(r, ValuePart)
-	if !framed || r.Value == nil || (s.selector == nil || frame.ID != s.id) && !s.useSchemaID(frame.ID) {
+	if !framed || r.Value == nil || HasExactValues(r) {
+		return false
+	}
+	if (s.selector == nil || frame.ID != s.id) && !s.useSchemaID(frame.ID) {
 		return false
 	}
 	s.row = row

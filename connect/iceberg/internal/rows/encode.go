@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/cache"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
@@ -144,6 +145,9 @@ func (c *Column) AppendRow(row datafile.Row, schema *connect.Schema, value any) 
 
 // Append appends a field, which may be null.
 func (c *Column) Append(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	if v, isExact := value.(exactvalue.Value); isExact {
+		return c.appendExact(row, schema, v)
+	}
 	// A null in an optional field stays null, although the field may have a default. Apache's sink writes the default.
 	if value == nil && schema != nil && !schema.Optional {
 		value = schema.Default

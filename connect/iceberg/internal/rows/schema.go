@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/internal/iceberg"
 )
 
@@ -47,6 +48,8 @@ type Rules struct {
 	IgnoreEmpty   bool             // a field without a column may lose [] and {}
 	WideAsText    bool             // a decimal that is declared with more than 38 digits becomes a string
 	Aliases       map[int][]string // other names of columns, by field ID
+
+	AcceptStandIns bool // a column that cannot hold an exact value gets its stand-in
 }
 
 type mappedField struct {
@@ -191,6 +194,11 @@ func primitiveKind(s *connect.Schema) iceberg.Kind {
 // infer returns the type for a value without a schema. All its fields are optional.
 func (r Rules) infer(value any) (_ iceberg.Type, ok bool) {
 	switch v := value.(type) {
+	case exactvalue.Value: // the other records have the type of the stand-in
+		if t, ok := r.infer(v.StandIn); ok {
+			return t, true
+		}
+		return iceberg.Type{Kind: iceberg.String}, true
 	case bool:
 		return iceberg.Type{Kind: iceberg.Boolean}, true
 	case int8, int16, int32, int64:

@@ -58,6 +58,7 @@ type settings struct {
 	placeholder, postgisHome string
 	mergesKeys               bool            // keys that a table considers equal are one key
 	replica                  bool            // the tables are copies, whose triggers and foreign keys must not fire
+	acceptsStandIns          bool            // a column that cannot hold an exact value may get its stand-in
 	acceptsInexact           bool            // a column may round or cut a value
 	hidesValues              bool            // errors do not quote records
 	stringRow                *connect.Schema // the row for a value that is a string; nil if that is an error
@@ -125,6 +126,7 @@ func commonProperties(batchSize string) connect.ConfigDef {
 				"is converted to or from a time type: `days`, `seconds`, `milliseconds`, `microseconds` or " +
 				"`nanoseconds`. Dates and timestamps count from 1970.",
 		},
+		badrecord.StandIns(writes),
 		badrecord.InexactValues(writes, "Whether a value that its column would round or cut is a bad record, "+
 			"or is written, as by the Java connectors. If it is not set, a column of the sink's own type only warns."),
 	}
@@ -430,6 +432,8 @@ func commonSettings(cfg connect.Config) *settings {
 		postgisHome: "public",
 
 		acceptsInexact: badrecord.AcceptsInexact(cfg),
+
+		acceptsStandIns: badrecord.AcceptsStandIns(cfg) || badrecord.AcceptsInexact(cfg),
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 	rowchange "ottla.dev/ottla/internal/data/change"
@@ -29,6 +30,9 @@ type event struct {
 
 // event interprets a record. It reports false if the record is to be skipped.
 func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
+	if err := exactvalue.Attach(&r.Record); err != nil {
+		return e, false, badRecord{err}
+	}
 	value, isStruct := r.Value.(*connect.Struct)
 	switch {
 	case r.Value == nil && s.debezium:
@@ -269,7 +273,7 @@ func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row 
 				continue
 			}
 		}
-		v, err := s.types.encode(f, from[f.index])
+		v, value, err := s.types.encodeField(f, from[f.index])
 		if err != nil {
 			return change{}, err
 		}
@@ -288,8 +292,8 @@ func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row 
 				"so that other keys could share its row; give the column more precision, or set %s=true",
 				f.name, f.column.SizedType, mergeKeysProperty)
 		}
-		if f.checkExact != nil && v != nil {
-			if err := f.checkExact(r, from[f.index], v); err != nil {
+		if _, isExact := value.(exactvalue.Value); f.checkExact != nil && v != nil && !isExact {
+			if err := f.checkExact(r, value, v); err != nil {
 				return change{}, err
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 	"ottla.dev/ottla/internal/text/rawjson"
 )
@@ -26,6 +27,11 @@ func encodeJSON(v any) (any, error) {
 // plainJSON converts a value to what package json can encode.
 func plainJSON(v any) any {
 	switch v := v.(type) {
+	case exactvalue.Value:
+		if v.Equivalent {
+			return plainJSON(v.StandIn)
+		}
+		return v.Text
 	case *connect.Struct:
 		object := make(map[string]any, len(v.Values))
 		for i, f := range v.Schema.Fields {

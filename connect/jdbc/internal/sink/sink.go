@@ -54,7 +54,7 @@ func connector(
 	def connect.ConfigDef, prefix string, parse func(connect.Config) (*settings, []connect.Problem),
 ) connect.Connector {
 	return connect.Connector{
-		EarlierDefaults: database.EarlierDefaults(prefix),
+		EarlierDefaults: append(database.EarlierDefaults(prefix), badrecord.EarlierStandIns()),
 		Config:          def,
 		PluginDefaults:  connect.KeepNulls(),
 		Sink: func(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {

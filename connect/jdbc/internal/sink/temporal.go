@@ -100,7 +100,7 @@ func (m mapper) logicalEncoder(name string) encoder {
 			if zone == time.UTC {
 				return formatClock(t.Sub(time.Unix(0, 0)))
 			}
-			return t.In(zone).Format("15:04:05.999")
+			return t.In(zone).Format("15:04:05.999999")
 		})
 	case connect.TimestampName:
 		return timestamp

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/verify"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 	rowchange "ottla.dev/ottla/internal/data/change"
@@ -88,18 +89,25 @@ type cell struct {
 	text  string // the normalized value; castAll sets it if a cast is needed
 	// unfit is set if the column cannot hold the value.
 	unfit bool
+	// hasExact is set if the record has an exact value, which the meaningTest does not know.
+	hasExact bool
 }
 
 func (v *verification) convert(b *binding, f verify.Field) cell {
 	if b.encode == nil {
 		return cell{binding: b, unfit: f.Value != nil}
 	}
-	bound, err := v.types.encode(&b.field, f.Value)
+	bound, value, err := v.types.encodeField(&b.field, f.Value)
+	exact, wasExact := f.Value.(exactvalue.Value)
+	_, isExact := value.(exactvalue.Value)
+	// A stand-in differs from the topic even if the config accepts it, as a rounded value does.
+	isReplaced := wasExact && !isExact && !exact.Equivalent
 	if bound == nil || err != nil {
-		return cell{binding: b, unfit: err != nil}
+		return cell{binding: b, unfit: err != nil || isReplaced}
 	}
-	converted := cell{binding: b, bound: bound}
-	converted.unfit = (b.cuts != nil && f.Value != nil && b.cuts(f.Value)) || (b.rounds != nil && b.rounds(bound))
+	converted := cell{binding: b, bound: bound, hasExact: wasExact}
+	isCut := b.cuts != nil && value != nil && !isExact && b.cuts(value)
+	converted.unfit = isCut || isReplaced || (b.rounds != nil && b.rounds(bound))
 	if b.cast == "" {
 		converted.text = b.form.ofBound(bound)
 	}
@@ -108,7 +116,7 @@ func (v *verification) convert(b *binding, f verify.Field) cell {
 
 // isMisread reports whether the text of a cell means something else than the record's value.
 func (c *cell) isMisread(value any) bool {
-	return c.means != nil && c.bound != nil && value != nil && !c.means(value, c.text)
+	return c.means != nil && !c.hasExact && c.bound != nil && value != nil && !c.means(value, c.text)
 }
 
 func (c *cell) needsCast() bool { return c.bound != nil && c.cast != "" }
