@@ -33,6 +33,7 @@ type settings struct {
 	input, finished, failed string // directories; the last two may be empty
 	pattern                 *regexp.Regexp
 	recursive, halt         bool
+	ageIsStated             bool // the user has chosen minAge for the writers
 	policy                  string
 	order                   []string
 	minAge, poll            time.Duration
@@ -164,6 +165,7 @@ func commonSettings(c connect.Config, charset string) (*settings, error) {
 		},
 		remedy: map[textfile.Remedy]string{textfile.SetEncoding: charset},
 	}
+	s.ageIsStated = c.IsSet("file.minimum.age.ms")
 	if s.policy == move || s.policy == moveByDate {
 		if s.finished = c.String("finished.path"); s.finished == "" {
 			return nil, invalid("finished.path", "must be set with cleanup.policy=%s", s.policy)

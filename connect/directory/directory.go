@@ -6,7 +6,8 @@
 // reader of package fileformat, commits, and only then moves or deletes the file (move.go). An offset counts
 // the entries of a file and holds their checksum, so that a repaired or extended file continues
 // where it stopped, and another file of the same name starts from its beginning. The SpoolDir
-// sources claim each file first (marker.go). A task uses one goroutine.
+// sources claim each file first (marker.go). A file that is still being written waits (writer.go). A task
+// uses one goroutine.
 package directory
 
 import (
@@ -95,6 +96,7 @@ func connector(
 		CheckOffset: checkOffset,
 
 		PrefersTransactions: true,
+		EarlierDefaults:     fileformat.EarlierDefaults(),
 	}
 }
 

@@ -76,6 +76,7 @@ type file struct {
 // read emits the rest of the file, and advances to an offset that marks it as done.
 func (f *file) read(ctx context.Context) (err error) {
 	f.stopped = ctx.Err
+	f.postponed = ""
 	if err := f.claim(); err != nil {
 		return err
 	}
@@ -99,6 +100,9 @@ func (f *file) read(ctx context.Context) (err error) {
 	f.at = stored
 	if stored.Done && f.version == (version{stored.Size, stored.Modified}) {
 		return nil
+	}
+	if err := f.checkFinished(); err != nil {
+		return err
 	}
 	if err := f.emitAll(ctx, stored); err != nil {
 		return err

@@ -32,6 +32,7 @@ type known struct {
 	warning string
 	scan    int // the last one that found the file
 
+	postponed     string    // why the file may be unfinished; see writer.go
 	blocked       string    // why a marker keeps the task from the file, unless another task is reading it
 	unlockedSince time.Time // of another connector's marker
 }

@@ -47,12 +47,18 @@ func (s *source) run(ctx context.Context) (err error) {
 			}
 			ready = ready[n:]
 		}
-		s.waiting = 0
 		activity := "waiting for files in " + s.input
+		var postponed []string
 		for _, k := range s.census.ready {
 			if k.blocked != "" {
 				s.census.warn(k.blocked)
 			}
+			if k.postponed != "" {
+				postponed = append(postponed, k.postponed)
+			}
+		}
+		if s.waiting = len(postponed); s.waiting > 0 {
+			activity += "; " + postponed[0]
 		}
 		if s.census.young > 0 {
 			activity += fmt.Sprintf("; %d younger than file.minimum.age.ms", s.census.young)
@@ -97,7 +103,7 @@ func (s *source) readGroup(ctx context.Context, ready []*known) (n int, err erro
 		}
 		attempted = append(attempted, f)
 		switch err = f.read(ctx); {
-		case errors.Is(err, errClaimed):
+		case errors.Is(err, errClaimed), errors.Is(err, errUnfinished):
 			err = nil
 		case err == nil:
 			done = append(done, f)

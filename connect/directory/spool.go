@@ -83,7 +83,8 @@ func spoolCSVDef() connect.ConfigDef {
 		character("csv.separator.char", "44", "The code of the separator, such as 9 for a tab."),
 		character("csv.quote.char", "34", "The code of the quote."),
 		character("csv.escape.char", "92",
-			"The code of the character that escapes a quote or itself. It is dropped elsewhere; 0 turns it off."),
+			"The code of the character that escapes a quote or itself; 0 turns it off. Elsewhere it is kept, "+
+				"unless you set this property. Java's connector always drops it."),
 		configdef.Flag("csv.rfc.4180.parser.enabled", "false", "Reads RFC 4180, which has no escape character."),
 		configdef.Flag("csv.strict.quotes", "false", "Drops the characters outside quotes."),
 		configdef.Flag("csv.ignore.leading.whitespace", "true", "Drops the white space before an opening quote."),

@@ -87,7 +87,12 @@ func (r *spoolRows) Next() (fileformat.Entry, error) {
 			first, err = r.readRow()
 		}
 	}
-	return fileformat.Entry{Number: int64(r.line - r.before), Line: first, Parts: r.row.cells}, err
+	e := fileformat.Entry{Number: int64(r.line - r.before), Line: first, Parts: r.row.cells}
+	if r.row.escaped && r.row.keptEscape {
+		e.Bad = errors.New("ambiguous backslashes: some escape a character, and others do not; " +
+			"set csv.escape.char=0 to keep them all, or csv.escape.char=92 to drop them")
+	}
+	return e, err
 }
 
 // start matches the columns with the fields, given the first row.

@@ -13,6 +13,8 @@ type dialect struct {
 	separator, quote, escape               rune // escape is -1 if there is none
 	rfc, strict, trimLeading, ignoreQuotes bool
 	nullWithQuotes, nullWithoutQuotes      bool
+	// keepsEscape keeps a backslash that escapes nothing, as in C:\temp. opencsv drops it.
+	keepsEscape bool
 }
 
 func newDialect(c connect.Config) dialect {
@@ -30,6 +32,7 @@ func newDialect(c connect.Config) dialect {
 	if escape := c.Int("csv.escape.char"); escape != 0 {
 		d.escape = rune(escape)
 	}
+	d.keepsEscape = !c.IsSet("csv.escape.char")
 	d.strict = c.Bool("csv.strict.quotes")
 	d.trimLeading = c.Bool("csv.ignore.leading.whitespace")
 	d.ignoreQuotes = c.Bool("csv.ignore.quotations")
@@ -40,6 +43,9 @@ func newDialect(c connect.Config) dialect {
 type row struct {
 	cells []string
 	null  []bool
+
+	// If a row has a backslash both as an escape and as text, as in "\\host\share", one of the readings is wrong.
+	escaped, keptEscape bool
 
 	cell      []byte
 	open      bool // inside quotes
@@ -66,15 +72,17 @@ func (d dialect) scan(r *row, line []rune) (complete bool) {
 		switch {
 		case (c == d.escape || c == d.quote) && escapes:
 			i++
+			r.escaped = r.escaped || c == d.escape
 			r.cell = utf8.AppendRune(r.cell, line[i])
 			r.inText = r.inText != (c == d.quote)
-		case c == d.escape:
+		case c == d.escape && !d.keepsEscape:
 		case c == d.quote && (!d.rfc || r.open || len(r.cell) == 0):
 			d.toggle(r, line, i)
 		case c == d.separator && !quoted:
 			d.endCell(r)
 		case !d.strict || quoted:
 			r.cell = utf8.AppendRune(r.cell, c)
+			r.keptEscape = r.keptEscape || c == d.escape
 			r.inText = true
 		}
 	}

@@ -17,12 +17,12 @@ func TestSpoolDialect(t *testing.T) {
 		{"batch.size", "1", `,"a""b"`, `|a"b`},
 		{"batch.size", "1", ",\"a\nb\"", "|a\nb"},
 		{"batch.size", "1", `"a\"b",a`, `a"b|a`},
-		{"batch.size", "1", `abc,a\b`, `abc|ab`},
+		{"csv.escape.char", "92", `abc,a\b`, `abc|ab`},
 		{"batch.size", "1", `a, "ab"`, `a|ab`},
 		{"batch.size", "1", `,a"b"c`, `|ab"c`},
 		{"batch.size", "1", `,"a\\b"`, `|a\b`},
 		{"csv.null.field.indicator", "EMPTY_QUOTES", ` a,"", a`, ` a|null| a`},
-		{"csv.null.field.indicator", "EMPTY_SEPARATORS", `"",,a\b`, `|null|ab`},
+		{"csv.null.field.indicator", "EMPTY_SEPARATORS", `"",,ab`, `|null|ab`},
 		{"csv.rfc.4180.parser.enabled", "true", `a\b,`, `a\b|`},
 		{"csv.rfc.4180.parser.enabled", "true", `"a""b",a`, `a"b|a`},
 		{"csv.strict.quotes", "true", `abc,""`, `|`},
@@ -41,6 +41,19 @@ func TestSpoolDialect(t *testing.T) {
 			}
 		}
 		r.equal(c.row+" "+strings.Join(row.cells, "|"), c.row+" "+c.want)
+	}
+}
+
+func TestSpoolCSVKeepsBackslashes(t *testing.T) {
+	for row, want := range map[string]string{
+		`C:\temp\new`:    `{}={"column01":"C:\\temp\\new"}`,
+		`"say \"hi\""`:   `{}={"column01":"say \"hi\""}`,
+		`"\\host\share"`: "line 1: ambiguous backslashes",
+		`\\host\share`:   `{}={"column01":"\\\\host\\share"}`,
+	} {
+		r := newRig(t, spoolCSV, "schema.generation.enabled", "true")
+		r.write("a.csv", row+"\n")
+		r.contains(r.run(), want)
 	}
 }
 

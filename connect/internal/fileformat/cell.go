@@ -90,8 +90,9 @@ func parseDecimal(text string, scale int) (_ connect.Decimal, exact bool) {
 // Times parses dates, times and timestamps. It adds ISO 8601 to the formats, and rejects what Java's lenient parser
 // accepts: month 13 or trailing text.
 type Times struct {
-	formats []dateFormat
-	zone    *time.Location
+	formats  []dateFormat
+	zone     *time.Location
+	truncate bool
 }
 
 type dateFormat struct {
@@ -104,6 +105,7 @@ func NewTimes(c connect.Config) (t Times, err error) {
 	if t.zone, err = time.LoadLocation(c.String("parser.timestamp.timezone")); err != nil {
 		return t, invalid("parser.timestamp.timezone", "%v: use a name such as UTC or Europe/Paris", err)
 	}
+	t.truncate = c.Bool(truncateProperty)
 	for _, pattern := range c.List("parser.timestamp.date.formats") {
 		var f dateFormat
 		if f.DateFormat, err = java.NewDateFormat(pattern); err != nil {
@@ -129,6 +131,12 @@ func (t Times) Parse(s *connect.Schema, text string) (any, error) {
 	if !ok {
 		return nil, fmt.Errorf("%.40q is not a valid %s (see parser.timestamp.date.formats)",
 			text, strings.ToLower(s.Name[strings.LastIndexByte(s.Name, '.')+1:]))
+	}
+	hour, minute, second := at.Clock()
+	hasClock := s.Name == connect.DateName && hour+minute+second+at.Nanosecond() > 0
+	if !t.truncate && (hasClock || at.Nanosecond()%int(time.Millisecond) != 0) {
+		return nil, fmt.Errorf("%.40q is more precise than its type; read it as a string, or set %s=true",
+			text, truncateProperty)
 	}
 	at = at.Truncate(time.Millisecond)
 	switch s.Name {

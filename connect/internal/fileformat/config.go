@@ -68,7 +68,23 @@ func TimeDef(formats, doc string) connect.ConfigDef {
 			Default: "UTC",
 			Doc:     "The time zone of timestamps that name none, such as `Europe/Paris`.",
 		},
+		configdef.Flag(truncateProperty, "false",
+			"Whether a time loses its digits beyond milliseconds, and a date its time of day. Otherwise they are an error."),
 	}
+}
+
+const truncateProperty = "ottla.truncate.times"
+
+// EarlierDefaults returns the earlier defaults of the properties of Def and TimeDef.
+func EarlierDefaults() []connect.EarlierDefault {
+	hasTimes := func(c connect.Config) bool {
+		types := strings.ToLower(c.Original()["csv.column.types"] + c.Original()["value.schema"])
+		return strings.Contains(types, "time") || strings.Contains(types, "date")
+	}
+	return []connect.EarlierDefault{{
+		Version: 1, Property: truncateProperty, Value: "true", Applies: hasTimes,
+		Risk: "a time loses its digits beyond milliseconds, and a date its time of day",
+	}}
 }
 
 // CharsetProperty declares a property that names the encoding of files.

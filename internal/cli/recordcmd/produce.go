@@ -48,9 +48,9 @@ Text is UTF-8, or UTF-16 with a byte-order mark, unless --encoding names another
 may end in LF, CR LF or CR. Invalid bytes are an error in json and csv input.
 Lines keep such bytes, with a warning. --encoding binary splits at LF and changes nothing.
 
-In csv, the separator (comma, semicolon, tab or bar) is detected, and a sep= line, title rows
-and empty rows are skipped. Spaces around cells are kept, unless the header is written like
-"id, name". Each column has one type. It comes from --column-type, else from the schema of
+In csv, the separator (comma, semicolon, tab or bar) is detected, and a sep= line, title rows,
+empty rows and a last row of totals are skipped. Spaces around cells are kept, unless the header
+is written like "id, name". Each column has one type. It comes from --column-type, else from the schema of
 --value-as, else from the first 10,000 rows (at most 8 MiB; from a pipe, what arrives in half
 a second): number or boolean if every value is one, otherwise text. 01234 and 12E3 make a
 column text; quotes do not. An empty cell is null in a number or boolean column. A later cell

@@ -44,7 +44,8 @@ type Column struct {
 	lenient  bool   // a cell that does not match the type is passed on for the schema to validate
 	unseen   bool   // the rows read for type inference had no value in this column
 
-	pointsAmbiguous bool // other columns have decimal commas, so that 1.200 may mean 1200
+	mark            rune // as TableOptions.DecimalMark, which it is unless a comma has been detected
+	pointsAmbiguous bool // the input may have decimal commas, so that 1.200 may mean 1200
 }
 
 // isJSONNumber reports whether s is a number in JSON, which excludes 007, +7 and .5.

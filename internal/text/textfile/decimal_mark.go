@@ -7,8 +7,8 @@ import (
 	"unicode"
 )
 
-// This file has the rule for a cell such as 1.200 in a table without TableOptions.DecimalMark. It is a valid JSON
-// number, but it means 1200 where the decimal mark is a comma, and only other cells can show that.
+// This file finds the decimal mark of a table without TableOptions.DecimalMark. 12,50 shows it, but 1.200 and 1,200 do
+// not: each means 1200 or 1.2, and only other cells can decide that.
 
 // isPointGrouped reports whether the point in a cell may be a thousands separator.
 func isPointGrouped(cell string) bool {
@@ -35,37 +35,97 @@ func hasDecimalComma(cell string) bool {
 	return withComma && !withPoint
 }
 
-// checkPoints applies the rule to the columns that were inferred as numbers.
-func (t *Table) checkPoints() {
-	if t.opts.DecimalMark != 0 {
-		return
+func isUnitSign(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Sc, r) || r == '%' }
+
+// columnMarks is what the cells of a column show about its decimal mark.
+type columnMarks struct {
+	fitsComma          bool   // all cells are numbers if the mark is a comma
+	hasComma, hasPoint bool   // a cell is a number only with this mark
+	ambiguous          rawRow // the first cell that is another number with each mark
+}
+
+func (t *Table) marksOf(c *Column) columnMarks {
+	m := columnMarks{fitsComma: true}
+	isCode := false // such as an IP address or a telephone number
+	for _, r := range t.queue {
+		cell := strings.TrimSpace(r.cells[c.cell])
+		if cell == "" || t.opts.isNull(cell) || allDigits(cell) && isJSONNumber(cell) {
+			continue
+		}
+		withComma, fitsComma := number(cell, ',', c.declared)
+		withPoint, fitsPoint := number(cell, '.', c.declared)
+		switch {
+		case !fitsComma && !fitsPoint && c.declared: // a bad cell
+		case !fitsComma && !fitsPoint:
+			return columnMarks{}
+		case !fitsComma:
+			m.hasPoint = true
+		case !fitsPoint:
+			m.hasComma = m.hasComma || strings.Contains(cell, ",")
+			isCode = isCode || strings.Count(cell, ".") > 2
+		case withComma != withPoint && m.ambiguous.line == 0:
+			m.ambiguous = rawRow{r.line, cell}
+		default:
+			isCode = isCode || !isJSONNumber(cell) && !strings.ContainsAny(cell, ".,")
+		}
 	}
-	usesCommas := slices.ContainsFunc(t.queue, func(r row) bool {
+	m.fitsComma = !m.hasPoint && (m.hasComma || !isCode)
+	return m
+}
+
+// detectDecimalMark gives the columns of numbers a decimal comma if the cells prove it, and rejects a number that they
+// leave ambiguous. Spreadsheets write decimal commas with another separator, usually a semicolon.
+func (t *Table) detectDecimalMark() error {
+	if t.opts.DecimalMark != 0 || t.sep == "," {
+		return nil
+	}
+	marks := make([]columnMarks, len(t.columns))
+	var commas, points bool
+	for i := range t.columns {
+		if c := &t.columns[i]; !c.declared || c.Type == Number {
+			marks[i] = t.marksOf(c)
+			commas = commas || marks[i].fitsComma && marks[i].hasComma
+			points = points || marks[i].hasPoint
+		}
+	}
+	for i, m := range marks {
+		c := &t.columns[i]
+		switch {
+		case !m.fitsComma:
+		case m.hasComma || commas && !points:
+			c.mark = ','
+		case points && !commas, !commas && (c.declared || t.sep != ";"):
+		case m.ambiguous.line > 0:
+			p := problem(m.ambiguous.line, SetDecimalMark,
+				"has the ambiguous number %q in column %q: its mark may separate decimals or thousands",
+				clip(m.ambiguous.text), c.Name)
+			p.Column = c.Name
+			return p
+		default:
+			c.pointsAmbiguous = true
+		}
+	}
+	return nil
+}
+
+// checkPoints keeps a column of cells such as 1.200 as text if other text, such as "2,50 €", has a decimal comma.
+func (t *Table) checkPoints() {
+	usesCommas := t.opts.DecimalMark == 0 && slices.ContainsFunc(t.queue, func(r row) bool {
 		return slices.ContainsFunc(r.cells, hasDecimalComma)
 	})
-	// A spreadsheet separates cells with semicolons where the comma is the decimal mark. That is only a hint.
-	if !usesCommas && t.sep != ";" {
-		return
-	}
-	for i := range t.columns {
+	for i := 0; usesCommas && i < len(t.columns); i++ {
 		c := &t.columns[i]
 		firstRowWith := func(match func(cell string) bool) int {
 			return slices.IndexFunc(t.queue, func(r row) bool { return match(r.cells[c.cell]) })
 		}
-		if c.declared || c.Type != Number || firstRowWith(hasDecimalPoint) >= 0 {
+		if c.declared || c.Type != Number || c.mark != 0 || firstRowWith(hasDecimalPoint) >= 0 {
 			continue
 		}
-		c.pointsAmbiguous = usesCommas
-		at := firstRowWith(isPointGrouped)
-		if at < 0 {
-			continue
-		}
-		outcome := "reading it as a decimal point"
-		if usesCommas {
+		c.pointsAmbiguous = true
+		if at := firstRowWith(isPointGrouped); at >= 0 {
 			c.Type = Text
-			outcome = "reading the column as text"
+			t.opts.Warn(ambiguousPoint(t.queue[at].line, c.Name, t.queue[at].cells[c.cell], "reading the column as text"))
 		}
-		t.opts.Warn(ambiguousPoint(t.queue[at].line, c.Name, t.queue[at].cells[c.cell], outcome))
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 func TestAnAmbiguousPointAfterTheLookAheadIsAnError(t *testing.T) {
-	input := "price;quantity\n" + strings.Repeat("12,5;3\n", textfile.LookAheadRows+10) + "12,5;1.200\n"
+	input := "price;quantity\n" + strings.Repeat("12;3\n", textfile.LookAheadRows+10) + "12;1.200\n"
 	next, err := table(textfile.TableOptions{})(strings.NewReader(input), textfile.Options{})
 	for err == nil {
 		_, err = next()

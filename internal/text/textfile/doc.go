@@ -104,6 +104,12 @@ func problem(line int, remedy Remedy, format string, a ...any) *Problem {
 
 func isProblem(err error) bool { return errors.As(err, new(*Problem)) }
 
+// isEncodingProblem reports whether err casts doubt on the text before it too.
+func isEncodingProblem(err error) bool {
+	p, ok := errors.AsType[*Problem](err)
+	return ok && p.Remedy == SetEncoding
+}
+
 func tooLong(line, limit int) *Problem {
 	return oversized(line, NoRemedy, "starts a record that", limit)
 }

@@ -21,6 +21,8 @@ func TestKeepBadRowsAndNames(t *testing.T) {
 			`line 1 has text after the closing quote of cell 1; a quote inside a quoted cell must be doubled ("")`,
 		},
 		{nil, late + "\"1\"x,2\n3\n4,5\n", `bad 10007 bad 10008 {"a":4,"b":5} EOF`},
+		{nil, "a,b\n1,2\n3,\"4\n5,6\n", `{"a":1,"b":2} line 3 has a quote that is never closed`},
+		{nil, late + "Total,0\n\n", "EOF"},
 		{[]string{"x", "y"}, "1;2\n3\n4;5\n", `{"x":1,"y":2} bad 2 {"x":4,"y":5} EOF`},
 	} {
 		table, err := textfile.NewTable(strings.NewReader(c.input),

@@ -49,7 +49,7 @@ type TableOptions struct {
 	// Nulls lists the cell values that mean null in every column, such as NULL or n/a.
 	Nulls []string
 	// DecimalMark is '.' or ',' to accept numbers with that decimal mark and optional thousands
-	// separators. 0 accepts only JSON number syntax.
+	// separators. 0 accepts JSON's numbers, and decimal commas if the cells prove them.
 	DecimalMark rune
 	// KeepSpaces keeps the spaces around unquoted cells, and TrimSpaces removes them. If neither is
 	// set, the spaces are kept, as in RFC 4180, unless the header has a space next to every
@@ -70,6 +70,7 @@ type Table struct {
 	header  row
 	columns []Column
 	queue   []row      // records read during the look-ahead and not yet returned
+	sample  []row      // the rows of the look-ahead, with which a row of totals is compared
 	bad     []*Problem // with KeepBadRows, the malformed rows that have not been returned, in order
 	err     error      // error to return once queue is empty
 }
@@ -124,17 +125,8 @@ func (t *Table) Next() (Row, error) {
 			t.err = err
 		}
 	}
-	for len(t.queue)+len(t.bad) == 0 && t.err == nil {
-		var raw rawRow
-		if raw, t.err = t.raw.next(nil); t.err != nil {
-			break
-		}
-		rows, err := t.split([]rawRow{raw})
-		if err == nil {
-			rows, err = t.check(rows)
-		}
-		t.queue = rows
-		t.err = err
+	for t.err == nil && (len(t.queue)+len(t.bad) == 0 || len(t.queue) == 1 && totalLabelAt(t.queue[0]) >= 0) {
+		t.readMore()
 	}
 	if len(t.bad) > 0 && (len(t.queue) == 0 || t.bad[0].Line < t.queue[0].line) {
 		p := t.bad[0]
@@ -149,6 +141,37 @@ func (t *Table) Next() (Row, error) {
 	return Row{Line: r.line, table: t, cells: r.cells}, nil
 }
 
+// readMore reads a row after the look-ahead. The queue may hold a row that is a total if no other row follows.
+func (t *Table) readMore() {
+	raw, err := t.raw.next(nil)
+	if errors.Is(err, io.EOF) && len(t.queue) == 1 && t.dropTotal(t.queue[0], t.sample, false) {
+		t.queue = nil
+	}
+	var rows []row
+	if err == nil {
+		rows, err = t.split([]rawRow{raw})
+	}
+	if err == nil {
+		rows, err = t.check(rows)
+	}
+	if len(t.queue) > 0 {
+		rows = slices.Concat(t.queue, rows)
+	}
+	t.queue = rows
+	t.err = err
+}
+
+// enqueue takes the data rows of the look-ahead.
+func (t *Table) enqueue(rows []row) (err error) {
+	if last := len(rows) - 1; last > 0 && errors.Is(t.err, io.EOF) && t.dropTotal(rows[last], rows[:last], true) {
+		rows = rows[:last]
+	}
+	if t.queue, err = t.check(rows); t.err == nil {
+		t.sample = t.queue
+	}
+	return err
+}
+
 // lookAhead reads rows ahead, up to the row, byte and time limits, so that the table's format can
 // be detected. The time limit starts once there are enough rows to return one. A read error is
 // stored in t.err, to be returned after the buffered rows.
@@ -159,7 +182,7 @@ func (t *Table) lookAhead(enough int) (rows []rawRow, err error) {
 		switch {
 		case errors.Is(err, errIdle):
 			return rows, nil
-		case isProblem(err):
+		case isProblem(err) && (!t.opts.KeepBadRows || len(rows) < enough || isEncodingProblem(err)):
 			return nil, err
 		case err != nil:
 			t.err = err
@@ -242,7 +265,7 @@ func (t *Table) start() error {
 	if err := t.name(rows); err != nil {
 		return err
 	}
-	if t.queue, err = t.check(rows); err != nil {
+	if err := t.enqueue(rows); err != nil {
 		return err
 	}
 	if len(t.queue)+len(t.bad) == 0 && errors.Is(t.err, io.EOF) {
@@ -260,7 +283,7 @@ func (t *Table) startWithNames(raw []rawRow) error {
 	}
 	rows, err := t.split(raw)
 	if err == nil {
-		t.queue, err = t.check(rows)
+		err = t.enqueue(rows)
 	}
 	if err != nil {
 		return err
@@ -431,7 +454,13 @@ func (t *Table) assignTypes() error {
 			c.Type = typ
 			c.declared = true
 		}
-		if !c.declared {
+		c.mark = t.opts.DecimalMark
+	}
+	if err := t.detectDecimalMark(); err != nil {
+		return err
+	}
+	for i := range t.columns {
+		if c := &t.columns[i]; !c.declared {
 			t.infer(c)
 		}
 	}
@@ -443,7 +472,7 @@ func (t *Table) infer(c *Column) {
 	var seen tally
 	for _, r := range t.queue {
 		if cell := r.cells[c.cell]; !blank(cell) && !t.opts.isNull(cell) {
-			seen.add(r.line, cell, t.opts.DecimalMark)
+			seen.add(r.line, cell, c.mark)
 		}
 	}
 	var warning *Problem
@@ -489,9 +518,9 @@ func (r Row) Value(i int) (any, error) {
 		return cell, nil
 	case Number:
 		if c.pointsAmbiguous && isPointGrouped(cell) {
-			return nil, ambiguousPoint(r.Line, c.Name, cell, "other columns have decimal commas")
+			return nil, ambiguousPoint(r.Line, c.Name, cell, "the input may have decimal commas")
 		}
-		if n, ok := number(cell, o.DecimalMark, c.declared); ok {
+		if n, ok := number(cell, c.mark, c.declared); ok {
 			return json.Number(n), nil
 		}
 	case Boolean:
