@@ -20,7 +20,8 @@ func SimpleHeader() connect.Plugin[connect.Converter] {
 		Class: "org.apache.kafka.connect.storage.SimpleHeaderConverter",
 		// Unlike in Kafka, text that only starts with a value, such as "12:30", stays a string, and a time before 1970 keeps
 		// its date. Bytes that are not UTF-8 are kept, and an array or map of mixed types has no schema.
-		Doc:    "The default converter of headers. It writes values as text, and infers their types when reading.",
+		Doc: "The default converter of headers. It writes values as text, and infers their types when reading. " +
+			"Unlike Kafka's, it reads `007` as text, and rounds no number.",
 		Config: connect.ConfigDef{converterType()},
 		New:    func(connect.Env) (connect.Converter, error) { return newHeaderConverter(), nil },
 	}

@@ -1,7 +1,6 @@
 package convert
 
 import (
-	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -109,13 +108,14 @@ func (p *inference) time(text string) (typed, int) {
 	return typed{}, 0
 }
 
-// number returns the narrowest integer, or else a float, or else a decimal.
+// number returns the narrowest integer, or else the narrowest float that keeps the digits, or else a decimal. Unlike
+// in Kafka, digits after a leading zero, such as 007, are text.
 func (p *inference) number(token string) (typed, bool) {
 	if token == "" || len(token) > maxNumberLength || token[0] == '.' || strings.Trim(token, "0123456789+-.eE") != "" {
 		return typed{}, false
 	}
 	d, err := connect.ParseDecimal(token)
-	if err != nil {
+	if err != nil || len(token) > 1 && token[0] == '0' && token[1]-'0' <= 9 {
 		return typed{}, false
 	}
 	if n, err := parseInteger([]byte(token), connect.TypeInt64); err == nil {
@@ -125,10 +125,10 @@ func (p *inference) number(token string) (typed, bool) {
 		}
 		return p.scalar(Integer(t, n)), true
 	}
-	if f := parseFloat([]byte(token), 32); d.Scale != 0 && !math.IsInf(f, 0) {
+	if f := parseFloat([]byte(token), 32); d.Scale != 0 && printsAs(f, 32, []byte(token)) {
 		return p.scalar(float32(f)), true
 	}
-	if f := parseFloat([]byte(token), 64); d.Scale != 0 && !math.IsInf(f, 0) {
+	if f := parseFloat([]byte(token), 64); d.Scale != 0 && printsAs(f, 64, []byte(token)) {
 		return p.scalar(f), true
 	}
 	return typed{connect.DecimalSchema(d.Scale), d}, true

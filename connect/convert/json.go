@@ -17,7 +17,8 @@ import (
 const maxScratch = 1 << 20
 
 const jsonDoc = `Converts to and from JSON, with the same bytes as Kafka's converter. Bytes are written in base64,
-dates as days, and times as milliseconds. Fields that the schema lacks are left out.
+dates as days, and times as milliseconds. Without a schema, a number that a float or an integer of 64 bits would change is
+read as a decimal, and written with all its digits.
 
 A value that does not fit its type is an error, where Kafka may read 0 or null. Java 17 writes some large floats with
 more digits, so a key with such a float can change its partition when you switch.`
@@ -52,6 +53,7 @@ func JSON() connect.Plugin[connect.Converter] {
 				Default: "true",
 				Doc:     "Whether a null field that has a default is written and read as that default.",
 			},
+			UnknownFields(),
 			{
 				Name:    "schemas.cache.size",
 				Type:    connect.PropertyInt,
@@ -61,13 +63,44 @@ func JSON() connect.Plugin[connect.Converter] {
 			},
 			converterType(),
 		},
-		New: newJSON,
+		EarlierDefaults: EarlierUnknownFields("schema.content"),
+		New:             newJSON,
 	}
+}
+
+// UnknownFieldsProperty decides about a value for which a converter's schema has no field.
+const UnknownFieldsProperty = "ottla.unknown.fields"
+
+// UnknownFields declares [UnknownFieldsProperty].
+func UnknownFields() connect.Property {
+	return connect.Property{
+		Name:    UnknownFieldsProperty,
+		Default: "reject",
+		Values:  []string{"reject", "ignore"},
+		Doc: "Whether to reject a record that has a value for which the schema has no field, " +
+			"or to leave that value out, as Java's converter does.",
+	}
+}
+
+// EarlierUnknownFields keeps a converter dropping such values if a connector has chosen the schema with one of the
+// given properties, and so may mean to select fields.
+func EarlierUnknownFields(properties ...string) []connect.EarlierDefault {
+	hasChosenSchema := func(c connect.Config) bool {
+		return slices.ContainsFunc(properties, func(name string) bool {
+			return c.IsSet("key.converter."+name) || c.IsSet("value.converter."+name)
+		})
+	}
+	return []connect.EarlierDefault{{
+		Version: 1, Property: UnknownFieldsProperty, Value: "ignore", Applies: hasChosenSchema,
+		Risk: "a value for which the schema has no field is dropped",
+	}}
 }
 
 type jsonConverter struct {
 	envelope bool
 	content  *connect.Schema // from schema.content
+
+	rejectsUnknown bool
 
 	encoder  JSONEncoder
 	scratch  []byte
@@ -88,6 +121,7 @@ type parsedSchema struct {
 
 func newJSON(env connect.Env) (connect.Converter, error) {
 	c := &jsonConverter{envelope: env.Config.Bool("schemas.enable")}
+	c.rejectsUnknown = env.Config.String(UnknownFieldsProperty) == "reject"
 	c.encoder.NumericDecimals = env.Config.String("decimal.format") == "NUMERIC"
 	c.encoder.KeepNulls = !env.Config.Bool("replace.null.with.default")
 	// Kafka's converter then ignores defaults altogether. If it is only the connector's default, a field that is
@@ -148,6 +182,8 @@ func (c *jsonConverter) Decode(_ context.Context, target connect.Target, data []
 		strict:    c.encoder.strict,
 		shapes:    &c.shapes,
 		members:   &c.members,
+
+		rejectsUnknown: c.rejectsUnknown,
 	}
 	switch {
 	case c.envelope && c.content == nil:
@@ -218,7 +254,8 @@ func (c *jsonConverter) decodeEnvelope(r *reader, topic string) (schema *connect
 	case !hasSchema || !hasPayload:
 		err = errEnvelope()
 	case early != nil:
-		value, err = (&reader{data: early, keepNulls: r.keepNulls, strict: r.strict}).value(schema)
+		payload := reader{data: early, keepNulls: r.keepNulls, strict: r.strict, rejectsUnknown: r.rejectsUnknown}
+		value, err = payload.value(schema)
 	}
 	return schema, value, err
 }

@@ -66,13 +66,42 @@ func (r *reader) schemaless(hashOrder bool) (any, error) {
 		return nil, r.literal("null")
 	}
 	text, whole, err := r.number()
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case whole:
-		return parseInteger(text, connect.TypeInt64)
 	}
-	return parseFloat(text, 64), nil
+	return untypedNumber(text, whole)
+}
+
+// untypedNumber returns an int64 or a float64, as Kafka does, unless that would change the number. It then returns a
+// Decimal.
+func untypedNumber(text []byte, whole bool) (any, error) {
+	if whole {
+		if n, err := parseInteger(text, connect.TypeInt64); err == nil {
+			return n, nil
+		}
+	} else if f := parseFloat(text, 64); printsAs(f, 64, text) {
+		return f, nil
+	}
+	return connect.ParseDecimal(string(text))
+}
+
+// printsAs reports whether the shortest text of a float is the same number as the text from which it was parsed.
+func printsAs(f float64, bits int, text []byte) bool {
+	const safeDigits = 15 // a float64 keeps this many
+	if bits == 64 && len(text) <= safeDigits+len(".") && bytes.IndexAny(text, "eE") < 0 {
+		return true
+	}
+	var buf [32]byte
+	if len(text) < len(buf) && bytes.Equal(strconv.AppendFloat(buf[:0], f, 'g', -1, bits), text) {
+		return true
+	}
+	given, err := connect.ParseDecimal(string(text))
+	if err != nil || math.IsInf(f, 0) || f == 0 {
+		return err == nil && given.Unscaled.Sign() == 0
+	}
+	printed, _ := connect.ParseDecimal(strconv.FormatFloat(f, 'e', -1, bits)) // f is finite
+	printed, isExact := printed.Rescale(given.Scale)
+	return isExact && printed.Unscaled.Cmp(given.Unscaled) == 0
 }
 
 // value reads a value of a schema, which may be nil.
@@ -192,8 +221,7 @@ func (r *reader) otherMembers(v *connect.Struct, next int) error {
 			i = index[string(name)] - 1
 		}
 		if i < 0 {
-			_, err = r.raw()
-			return err
+			return r.skipUnknown(name)
 		}
 		if v.Values[i], err = r.value(s.Fields[i].Schema); err != nil {
 			return inField(s.Fields[i].Name, err)
@@ -213,6 +241,16 @@ func (r *reader) otherMembers(v *connect.Struct, next int) error {
 				err = inField(s.Fields[i].Name, err)
 			}
 		}
+	}
+	return err
+}
+
+// skipUnknown skips the value of a member that its struct's schema lacks, if no data is lost or the user accepts that.
+func (r *reader) skipUnknown(name []byte) error {
+	text, err := r.raw()
+	if err == nil && r.rejectsUnknown && string(text) != "null" {
+		return fmt.Errorf("the schema has no field %.100q; add it, or set the converter's %s=ignore to drop its value",
+			name, UnknownFieldsProperty)
 	}
 	return err
 }

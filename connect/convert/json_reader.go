@@ -30,6 +30,8 @@ type reader struct {
 	keepNulls bool // a null in an optional field is not replaced by its default
 	strict    bool // nor does a field that is required or absent get its default
 
+	rejectsUnknown bool // a member that the schema lacks is an error
+
 	shapes  *shapeCache  // may be nil
 	members *memberCache // likewise
 }

@@ -84,6 +84,11 @@ func (e *expander) infer(name string, value any, depth int) (_ *connect.Schema, 
 	}
 	s := &connect.Schema{Type: convert.TypeOf(value), Optional: true}
 	switch v := value.(type) {
+	case connect.Decimal: // Debezium gives every fraction this type, and consumers rely on the schema
+		s.Type = connect.TypeFloat64
+		if v.Scale == 0 {
+			return nil, fmt.Errorf("the number in %s does not fit the type %v", name, connect.TypeInt64)
+		}
 	case nil:
 		s.Type = connect.TypeBytes
 		if !e.nulls {
@@ -201,6 +206,9 @@ func (e *expander) fillStruct(s *connect.Schema, object connect.Map) (_ *connect
 func (e *expander) fill(s *connect.Schema, value any) (_ any, err error) {
 	if n, ok := value.(int64); ok && s.Type == connect.TypeInt32 && n == int64(int32(n)) {
 		return int32(n), nil
+	}
+	if d, ok := value.(connect.Decimal); ok && s.Type == connect.TypeFloat64 {
+		return strconv.ParseFloat(d.String(), 64)
 	}
 	if object, ok := value.(connect.Map); ok && s.Type == connect.TypeStruct {
 		return e.fillStruct(s, object)

@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/codec"
 	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/internal/data/schema/format"
@@ -61,7 +62,7 @@ func plugin(
 
 // Avro returns io.confluent.connect.avro.AvroConverter.
 func Avro() connect.Plugin[connect.Converter] {
-	return plugin("io.confluent.connect.avro.AvroConverter", avroDoc, format.TypeAvro, connect.ConfigDef{
+	p := plugin("io.confluent.connect.avro.AvroConverter", avroDoc, format.TypeAvro, connect.ConfigDef{
 		configdef.Flag("connect.meta.data", "true",
 			"Keep Connect's names, versions, parameters and types in `connect.*` attributes."),
 		configdef.Flag("enhanced.avro.schema.support",
@@ -71,7 +72,10 @@ func Avro() connect.Plugin[connect.Converter] {
 		unsupported("flatten.singleton.unions", "false", "Read a union of one type as that type."),
 		unsupported("discard.type.doc.default", "false", "Leave out the documentation and defaults of types."),
 		unsupported("allow.optional.map.keys", "false", "Write a map with optional string keys as an Avro map."),
+		convert.UnknownFields(),
 	}, codec.Avro)
+	p.EarlierDefaults = convert.EarlierUnknownFields("use.latest.version", "use.schema.id")
+	return p
 }
 
 // Protobuf returns io.confluent.connect.protobuf.ProtobufConverter.
@@ -117,13 +121,7 @@ func JSONSchema() connect.Plugin[connect.Converter] {
 			"true", "If false, objects are closed, so that later versions can add optional fields."),
 		configdef.Ignored("use.optional.for.nonrequired",
 			"A property that is not required is always read as optional."),
-		{
-			Name:    codec.UnknownFieldsProperty,
-			Default: "reject",
-			Values:  []string{"reject", "ignore"},
-			Doc: "Whether to reject a document that has a value for which its schema declares no property, " +
-				"or to leave that value out, as Confluent's converter does.",
-		},
+		convert.UnknownFields(),
 		configdef.Flag("json.fail.invalid.schema", "false", "Validate each document against its schema."),
 		unsupported("generalized.sum.type.support",
 			"false", "Use the representation of unions that all formats share."),

@@ -4,10 +4,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/internal/data/schema/format"
 	"ottla.dev/ottla/internal/data/twos"
 )
@@ -129,6 +131,7 @@ func (c avroCodec) recordEncoder(s *connect.Schema, a *format.Avro) (_ encoder, 
 	fields := make([]encoder, len(a.Fields))
 	for i, f := range a.Fields {
 		j, ok := index[f.Name]
+		delete(index, f.Name)
 		from[i] = j
 		if ok {
 			fields[i], err = c.nullable(s.Fields[j].Schema, f.Type)
@@ -140,10 +143,20 @@ func (c avroCodec) recordEncoder(s *connect.Schema, a *format.Avro) (_ encoder, 
 			return nil, inField(f.Name, err)
 		}
 	}
+	var unknown []int // the fields that a schema from the registry lacks
+	if c.rejectsUnknown {
+		unknown = slices.Sorted(maps.Values(index))
+	}
 	return func(dst []byte, v any) ([]byte, error) {
 		st, err := structOf(s, v)
 		if err != nil {
 			return nil, err
+		}
+		for _, i := range unknown {
+			if st.Values[i] != nil {
+				return nil, fmt.Errorf("the Avro record %s has no field %s; register a schema with it, or set the "+
+					"converter's %s=ignore to drop its value", a.Name, s.Fields[i].Name, convert.UnknownFieldsProperty)
+			}
 		}
 		for i, encode := range fields {
 			var value any

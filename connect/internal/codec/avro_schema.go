@@ -31,6 +31,7 @@ const (
 type avroCodec struct {
 	options
 	metadata, enhanced bool
+	rejectsUnknown     bool // a value for which the target schema has no field is an error
 }
 
 // avroDescriber makes an Avro schema from a Connect schema.

@@ -11,7 +11,10 @@
 package codec
 
 import (
+	"strings"
+
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/internal/data/schema/format"
 )
 
@@ -68,7 +71,12 @@ func (c Codec) Decoder(source format.Schema) (Decoder, error) { return c.codec.d
 
 // Avro returns the codec for the properties of the Avro converter.
 func Avro(c connect.Config) Codec {
-	return Codec{avroCodec{optionsOf(c), c.Bool("connect.meta.data"), c.Bool("enhanced.avro.schema.support")}}
+	return Codec{avroCodec{
+		options:        optionsOf(c),
+		metadata:       c.Bool("connect.meta.data"),
+		enhanced:       c.Bool("enhanced.avro.schema.support"),
+		rejectsUnknown: !strings.EqualFold(c.Original()[convert.UnknownFieldsProperty], "ignore"),
+	}}
 }
 
 // Protobuf returns the codec for the properties of the Protobuf converter.
@@ -101,7 +109,7 @@ func JSONSchema(c connect.Config) Codec {
 		validate:      c.Bool("json.fail.invalid.schema"),
 		impliedClosed: !open && !c.IsSet("object.additional.properties"),
 
-		rejectsUnknown: c.String(UnknownFieldsProperty) == "reject",
+		rejectsUnknown: c.String(convert.UnknownFieldsProperty) == "reject",
 	}}
 }
 

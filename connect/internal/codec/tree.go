@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/internal/data/schema/format"
 )
 
@@ -26,11 +27,8 @@ type treeCodec struct {
 	rejectsUnknown bool
 }
 
-// UnknownFieldsProperty decides whether such a value is an error or is left out.
-const UnknownFieldsProperty = "ottla.unknown.fields"
-
 var errUndeclared = errors.New("the schema does not declare it; register a schema that does, or set the converter's " +
-	UnknownFieldsProperty + "=ignore to leave it out")
+	convert.UnknownFieldsProperty + "=ignore to leave it out")
 
 func hasStringKeys(s *connect.Schema) bool {
 	return s.Key.Type == connect.TypeString && !s.Key.Optional

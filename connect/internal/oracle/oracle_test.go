@@ -223,6 +223,11 @@ func TestResultsEqualJavas(t *testing.T) {
 			e.Plugin.Config[badrecord.InexactProperty] = "accept"
 			got, err = run(t, all, e)
 		}
+		if err != nil && strings.Contains(err.Error(), convert.UnknownFieldsProperty) {
+			e.From = &plugin{e.From.Class, maps.Clone(e.From.Config)}
+			e.From.Config[convert.UnknownFieldsProperty] = "ignore"
+			got, err = run(t, all, e)
+		}
 		if err != nil {
 			got = "error"
 		} else if e.Plugin != nil {
