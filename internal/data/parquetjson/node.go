@@ -27,6 +27,7 @@ type node struct {
 	scalar   scalar  // set for a leaf
 	children []*node // of a group
 	inner    *node   // set if the group only wraps a list's or a map's items, or a list's element
+	variant  bool    // the group is a VARIANT
 	entries  bool    // the node is repeated, and its items are the keys and values of a map
 }
 
@@ -42,6 +43,7 @@ func (b *builder) build(c *parquet.Column, depth int) (*node, error) {
 		return nil, fmt.Errorf("the schema is nested more than %d levels deep", rawjson.MaxDepth)
 	}
 	element := &b.elements[0]
+	binaryBefore := len(b.binary)
 	b.elements = b.elements[1:]
 	n := &node{
 		name:       c.Name(),
@@ -70,6 +72,9 @@ func (b *builder) build(c *parquet.Column, depth int) (*node, error) {
 		return nil, fmt.Errorf("group %s has no columns", n.name)
 	}
 	n.annotate(element)
+	if _, n.variant = element.LogicalType.Value.(*format.VariantType); n.variant {
+		b.binary = b.binary[:binaryBefore] // its bytes are decoded
+	}
 	return n, nil
 }
 
@@ -103,27 +108,42 @@ func (n *node) annotate(element *format.SchemaElement) {
 // columnValues holds the values of a row that have not been written, for each leaf.
 type columnValues [][]parquet.Value
 
+// skipAbsent reports whether the node is null or has no items, and then consumes the entries that say so.
+func (n *node) skipAbsent(values columnValues) bool {
+	if !n.optional && !n.repeated || values[n.first][0].DefinitionLevel() >= n.definition {
+		return false
+	}
+	for leaf := n.first; leaf < n.end; leaf++ { // each leaf has one entry for the absent node
+		values[leaf] = values[leaf][1:]
+	}
+	return true
+}
+
 // appendField writes the node as its parent sees it: as null, as a value, or as all its items.
-func (n *node) appendField(dst []byte, values columnValues) (_ []byte, err error) {
+func (n *node) appendField(dst []byte, values columnValues) ([]byte, error) {
+	switch {
+	case n.repeated:
+		return n.appendItems(dst, values, func(dst []byte) ([]byte, error) { return n.appendPresent(dst, values) })
+	case n.skipAbsent(values):
+		return append(dst, "null"...), nil
+	}
+	return n.appendPresent(dst, values)
+}
+
+// appendItems writes a repeated node, and calls appendItem for each of its items.
+func (n *node) appendItems(
+	dst []byte, values columnValues, appendItem func([]byte) ([]byte, error),
+) (_ []byte, err error) {
 	brackets := "[]"
 	if n.entries {
 		brackets = "{}"
 	}
-	if (n.optional || n.repeated) && values[n.first][0].DefinitionLevel() < n.definition {
-		for leaf := n.first; leaf < n.end; leaf++ { // each leaf has one entry for the absent node
-			values[leaf] = values[leaf][1:]
-		}
-		if n.repeated {
-			return append(dst, brackets...), nil
-		}
-		return append(dst, "null"...), nil
-	}
-	if !n.repeated {
-		return n.appendPresent(dst, values)
+	if n.skipAbsent(values) {
+		return append(dst, brackets...), nil
 	}
 	dst = append(dst, brackets[0])
 	for {
-		if dst, err = n.appendPresent(dst, values); err != nil {
+		if dst, err = appendItem(dst); err != nil {
 			return nil, err
 		}
 		if rest := values[n.first]; len(rest) == 0 || rest[0].RepetitionLevel() < n.repetition {
@@ -142,6 +162,8 @@ func (n *node) appendPresent(dst []byte, values columnValues) (_ []byte, err err
 		}
 		values[n.first] = values[n.first][1:]
 		return dst, nil
+	case n.variant:
+		return n.appendVariant(dst, values)
 	case n.inner != nil:
 		return n.inner.appendField(dst, values)
 	case n.entries:

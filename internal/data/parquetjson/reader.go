@@ -3,7 +3,7 @@
 // A column becomes a member, in the file's order. Lists become arrays, and structs and maps become objects. Integers
 // and decimals keep all their digits. Dates, times, timestamps and intervals become ISO 8601 text, and only a timestamp
 // that is adjusted to UTC ends in Z. JSON has no numbers for NaN and the infinities, so they become text, and bytes
-// become base64.
+// become base64. A VARIANT becomes the value that it holds.
 package parquetjson
 
 import (
@@ -12,6 +12,7 @@ import (
 	"io"
 
 	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/format"
 )
 
 // batchRows is how many rows are decoded at once.
@@ -19,6 +20,8 @@ const batchRows = 64
 
 // A Reader returns the rows of one file. It holds a page of each column in memory, not a whole row group.
 type Reader struct {
+	in      io.ReaderAt
+	footer  *format.FileMetaData
 	root    *node
 	binary  []string
 	groups  []parquet.RowGroup // that have not been started
@@ -32,13 +35,17 @@ type Reader struct {
 // Open reads the footer of a file.
 func Open(in io.ReaderAt, size int64) (_ *Reader, err error) {
 	defer describeFailure(&err)
-	file, err := parquet.OpenFile(in, size, parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
+	file, err := parquet.OpenFile(in, size, parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true),
+		tolerateEmptyPages())
 	if err != nil {
 		return nil, err
 	}
 	b := builder{elements: file.Metadata().Schema}
 	root, err := b.build(file.Root(), 0)
-	return &Reader{root: root, binary: b.binary, groups: file.RowGroups(), values: make(columnValues, b.leaves)}, err
+	return &Reader{
+		in: in, footer: file.Metadata(), root: root, binary: b.binary, groups: file.RowGroups(),
+		values: make(columnValues, b.leaves),
+	}, err
 }
 
 // describeFailure names the format in an error. The library can panic at a corrupt page, which becomes an error too.
@@ -92,6 +99,10 @@ func (r *Reader) decode() error {
 	}
 	if len(r.groups) == 0 {
 		return io.EOF
+	}
+	group := &r.footer.RowGroups[len(r.footer.RowGroups)-len(r.groups)]
+	if err := checkDictionaries(r.in, group, omitsDictionaryHeader(r.footer.CreatedBy)); err != nil {
+		return err
 	}
 	r.current = r.groups[0].Rows()
 	r.left = r.groups[0].NumRows()

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/compress"
 	"github.com/parquet-go/parquet-go/deprecated"
 )
 
@@ -35,6 +36,14 @@ func write[T any](t *testing.T, rows []T, options ...parquet.WriterOption) []byt
 	return file.Bytes()
 }
 
+// sparkInt96 encodes microseconds since 1970 with the overflow of Spark's writer.
+func sparkInt96(micros int64) deprecated.Int96 {
+	const perDay = secondsPerDay * 1_000_000
+	micros += julianEpoch * perDay
+	nanos := micros % perDay * 1000
+	return deprecated.Int96{uint32(nanos), uint32(nanos >> 32), uint32(micros / perDay)}
+}
+
 func TestScalars(t *testing.T) {
 	for _, c := range []struct {
 		node  parquet.Node
@@ -53,6 +62,7 @@ func TestScalars(t *testing.T) {
 		{parquet.TimestampAdjusted(parquet.Microsecond, false), int64(253402300799e6), `"9999-12-31T23:59:59"`},
 		{parquet.TimeAdjusted(parquet.Nanosecond, false), int64(3600e9 + 1), `"01:00:00.000000001"`},
 		{parquet.Leaf(parquet.Int96Type), deprecated.Int96{1e9, 0, 2440589}, `"1970-01-02T00:00:01"`},
+		{parquet.Leaf(parquet.Int96Type), sparkInt96(9089380393200000000), `"290000-12-30T23:00:00"`},
 		{parquet.UUID(), [16]byte{0: 0xab, 15: 1}, `"ab000000-0000-0000-0000-000000000001"`},
 		{parquet.String(), "é\"\n", `"é\"\n"`},
 		{parquet.JSON(), "{\"a\":\n1}", `{"a":1}`},
@@ -123,6 +133,57 @@ func TestDamagedFilesFail(t *testing.T) {
 	} {
 		if rows, err := readAll(damaged); err == nil || !strings.Contains(err.Error(), "as Parquet") {
 			t.Errorf("%s: got %v and %v", name, rows, err)
+		}
+	}
+}
+
+func TestADamagedDictionaryFails(t *testing.T) {
+	type row struct {
+		Text string `parquet:",dict"`
+	}
+	file := write(t, []row{{"first"}, {"second"}})
+	rows, err := readAll(bytes.Replace(file, []byte("first"), []byte("fifth"), 1))
+	if err == nil || !strings.Contains(err.Error(), "checksum") {
+		t.Errorf("got %v and %v", rows, err)
+	}
+}
+
+// bareEmptyPages compresses as Java's writer does.
+type bareEmptyPages struct{ compress.Codec }
+
+func (c bareEmptyPages) Encode(dst, src []byte) ([]byte, error) {
+	if len(src) == 0 {
+		return dst[:0], nil
+	}
+	return c.Codec.Encode(dst, src)
+}
+
+func TestAPageOfNullsMayHaveNoBytes(t *testing.T) {
+	type row struct{ Value *float32 }
+	file := write(t, []row{{}}, parquet.DataPageVersion(2), parquet.Compression(bareEmptyPages{&parquet.Snappy}))
+	if rows, err := readAll(file); err != nil || rows[0] != `{"Value":null}` {
+		t.Errorf("got %v and %v", rows, err)
+	}
+}
+
+func TestVariants(t *testing.T) {
+	shredded, err := parquet.ShreddedVariant(parquet.Group{"a": parquet.Int(64), "b": parquet.List(parquet.String())})
+	if err != nil {
+		t.Fatal(err)
+	}
+	type row struct {
+		V any `parquet:"v,variant"`
+	}
+	rows := []row{
+		{map[string]any{"a": int64(1), "b": []any{"x", true}, "c": 1.5}},
+		{map[string]any{"b": []any{}}},
+		{"text"},
+	}
+	const want = `{"v":{"a":1,"b":["x",true],"c":1.5}} {"v":{"b":[]}} {"v":"text"}`
+	for _, column := range []parquet.Node{parquet.Variant(), shredded} {
+		got, err := readAll(write(t, rows, parquet.NewSchema("", parquet.Group{"v": column})))
+		if strings.Join(got, " ") != want || err != nil {
+			t.Errorf("got %v and %v", got, err)
 		}
 	}
 }

@@ -192,7 +192,14 @@ func appendTime(dst []byte, t time.Time, layout string) []byte {
 func appendInt96(dst []byte, v parquet.Value) ([]byte, error) {
 	words := v.Int96()
 	nanoseconds := int64(words[1])<<32 | int64(words[0])
-	return appendTime(dst, time.Unix((int64(words[2])-julianEpoch)*secondsPerDay, nanoseconds), timestampLayout), nil
+	days := int64(int32(words[2])) - julianEpoch
+	if days < -julianEpoch {
+		// Spark counts microseconds since the first Julian day in 64 bits, which overflows after the year 287564. The
+		// same overflow in the other direction restores the value.
+		micros := days*secondsPerDay*int64(time.Second/time.Microsecond) + nanoseconds/int64(time.Microsecond)
+		return appendTime(dst, time.UnixMicro(micros), timestampLayout), nil
+	}
+	return appendTime(dst, time.Unix(days*secondsPerDay, nanoseconds), timestampLayout), nil
 }
 
 // appendInterval writes months, days and milliseconds.
