@@ -59,6 +59,15 @@ func restConfig(props Properties) (restproxy.Config, error) {
 	default:
 		errs = append(errs, fmt.Errorf("invalid ottla.rest.dialect %q: expected confluent or strimzi", dialect))
 	}
+	switch meaning := props["ottla.rest.decimal.strings"]; strings.ToLower(meaning) {
+	case "", "auto":
+	case "bytes":
+		cfg.DecimalStrings = restproxy.DecimalBytes
+	case "numbers":
+		cfg.DecimalStrings = restproxy.DecimalNumbers
+	default:
+		errs = append(errs, fmt.Errorf("invalid ottla.rest.decimal.strings %q: expected auto, bytes or numbers", meaning))
+	}
 	return cfg, errors.Join(errs...)
 }
 

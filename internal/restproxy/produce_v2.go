@@ -31,9 +31,8 @@ type v2Request struct {
 	records []record // the keys and values are JSON until encode
 	refs    [2]schemaRef
 	schemas [2]*subjectSchema
-	warning string // about the first doubtful key or value
-	size    int    // of the body
-	memory  int64  // that the request has been admitted with
+	size    int   // of the body
+	memory  int64 // that the request has been admitted with
 }
 
 // v2Buffers are passed from one request to the next. Clearing and collecting new ones would cost more than parsing.
@@ -219,10 +218,7 @@ func (req *v2Request) encode(ctx context.Context, x *exchange, buffer []byte) er
 			case !needsSchema:
 				*data, err = plain.encode(f, *data, part == decode.KeyPart)
 			case req.schemas[part] != nil:
-				var warning string
-				if *data, warning, err = req.schemas[part].encode(x, *data); warning != "" && req.warning == "" {
-					req.warning = fmt.Sprintf("records[%d].%s: %s", i, part, warning)
-				}
+				*data, err = req.schemas[part].encode(x, *data)
 			default:
 				return errorf([...]int{codeNoKeySchema, codeNoValueSchema}[part],
 					"records[%d] has a %s, so the request needs %[2]s_schema or %[2]s_schema_id", i, part)
@@ -294,9 +290,6 @@ func (req *v2Request) response(d Dialect, short bool) (status int, body []byte) 
 	if d == Confluent {
 		body = appendSchemaID(append(body, `,"key_schema_id":`...), req.schemas[decode.KeyPart])
 		body = appendSchemaID(append(body, `,"value_schema_id":`...), req.schemas[decode.ValuePart])
-	}
-	if req.warning != "" {
-		body = rawjson.AppendString(append(body, `,"warning":`...), req.warning, rawjson.Go)
 	}
 	return status, append(body, '}')
 }

@@ -29,7 +29,6 @@ type v3DataInfo struct {
 	ID      uint32 `json:"schema_id,omitempty"`
 	Version int    `json:"schema_version,omitempty"`
 	Size    int    `json:"size"` // -1 for null
-	Warning string `json:"warning,omitempty"`
 }
 
 // v3Data is the key or value in a request.
@@ -157,7 +156,7 @@ func (d *v3Data) encode(ctx context.Context, x *exchange, memory int64) (data []
 		}
 		f = s.format()
 		info = &v3DataInfo{Subject: s.subject, ID: s.ID, Version: s.Version}
-		data, info.Warning, err = s.encode(x, d.raw)
+		data, err = s.encode(x, d.raw)
 	}
 	if err != nil {
 		return nil, nil, errorf(http.StatusBadRequest, "%s: %.1000v", d.part, err)

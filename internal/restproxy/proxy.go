@@ -39,6 +39,16 @@ const (
 	Strimzi
 )
 
+// DecimalStrings selects the meaning of a string such as "12" for an Avro decimal.
+type DecimalStrings int8
+
+// The meanings of such a string.
+const (
+	DecimalAuto    DecimalStrings = iota // the only plausible one, or else an error
+	DecimalBytes                         // the bytes of the unscaled value, as in Avro's JSON
+	DecimalNumbers                       // the number, as for `ottla produce`
+)
+
 // The defaults of Config.
 const (
 	DefaultMaxRequestBytes = 16 << 20
@@ -56,6 +66,8 @@ type Config struct {
 	Caller   func(*http.Request) (Caller, error)
 	Dialect  Dialect
 	Defaults Defaults
+
+	DecimalStrings DecimalStrings
 
 	MaxRequestBytes int64         // of a body after decompression, or of one record in a v3 stream
 	SizeHint        string        // ends the message about MaxRequestBytes, and names the property that raises it

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"ottla.dev/ottla/internal/client/restclient"
@@ -40,7 +39,6 @@ type schemaRef struct {
 type subjectSchema struct {
 	*lookup.Writer
 	subject string
-	logged  sync.Once // limits the log to one doubt for as long as the schema is cached
 }
 
 func (s *subjectSchema) format() format {
@@ -190,28 +188,26 @@ func (ref schemaRef) versionIn(ctx context.Context, registry restclient.Registry
 	return "latest", nil
 }
 
-// encode converts JSON to the wire format. Null is a tombstone, whatever the schema allows. The warning is for the
-// response, and is usually empty.
-func (s *subjectSchema) encode(x *exchange, raw []byte) (data []byte, warning string, err error) {
+// encode converts JSON to the wire format. Null is a tombstone, whatever the schema allows.
+func (s *subjectSchema) encode(x *exchange, raw []byte) ([]byte, error) {
 	if raw == nil {
-		return nil, "", nil
+		return nil, nil
 	}
-	if s.Doubt != nil {
-		warning = s.Doubt(raw)
+	convert := s.FromEither
+	switch x.proxy.cfg.DecimalStrings {
+	case DecimalBytes:
+		convert = s.FromStandard
+	case DecimalNumbers:
+		convert = s.FromJSON
+	case DecimalAuto:
 	}
-	if data, err = s.FromStandard(raw); err != nil {
-		if warning != "" {
-			err = fmt.Errorf("%w; %s", err, warning)
-		}
-		return nil, "", fmt.Errorf("the data does not fit schema %d: %w", s.ID, err)
+	data, err := convert(raw)
+	if errors.Is(err, schema.ErrAmbiguousDecimal) {
+		return nil, fmt.Errorf("%w, or set the proxy's ottla.rest.decimal.strings to bytes or numbers", err)
+	} else if err != nil {
+		return nil, fmt.Errorf("the data does not fit schema %d: %w", s.ID, err)
 	}
-	if warning != "" {
-		s.logged.Do(func() { // without the value, which may be confidential
-			x.proxy.cfg.Log.Warn("a REST client sends an Avro decimal as a number in quotes, which is stored as "+
-				"another number; omit the quotes", "subject", s.subject, "caller", x.caller.Identity)
-		})
-	}
-	return s.Frame(data), warning, nil
+	return s.Frame(data), nil
 }
 
 // encodingMemory estimates the memory of encode, whose libraries build a tree of the data.

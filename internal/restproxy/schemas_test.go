@@ -22,7 +22,7 @@ func TestProduceWithSchemas(t *testing.T) {
 			formatAvro,
 			`{"type":"record","name":"n.R","fields":[{"name":"u","type":["null","long"]},
 				{"name":"d","type":{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}}]}`,
-			`{"u":{"long":9007199254740993},"d":"12"}`, "\x02\x82\x80\x80\x80\x80\x80\x80\x20\x0412",
+			`{"u":{"long":9007199254740993},"d":"1z"}`, "\x02\x82\x80\x80\x80\x80\x80\x80\x20\x041z",
 		},
 		{formatProtobuf, `syntax="proto3"; package n; message R {int64 a_b=1;}`, `{"aB":"5"}`, "\x00\x08\x05"},
 		{formatJSONSchema, `{"title":"n.R","type":"object"}`, `{"a":1.10}`, `{"a":1.10}`},
@@ -69,25 +69,39 @@ func TestUnquotedSchemaNamesItsField(t *testing.T) {
 		"value_schema must be a string", sentAs(formatAvro))
 }
 
-func TestQuotedDecimalCausesAWarning(t *testing.T) {
+func TestQuotedDecimalIsStoredExactlyOrRejected(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t, Config{})
-	f.startRegistry()
 	const (
-		schema  = `["null",{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}]`
-		warning = `\"12.5\" means 8253722.13`
+		schema = `["null","long",{"type":"bytes","logicalType":"decimal","precision":18,"scale":2}]`
+		prefix = "\x00\x00\x00\x00\x01\x04"
+		exact  = prefix + "\x04\x04\xe2" // 12.50
 	)
-	post := func(value, part string) {
-		t.Helper()
-		body := fmt.Sprintf(`{"value_schema":%q,"records":[{"value":{"bytes":%s}}]}`, schema, value)
-		f.expect("POST /topics/t", body, 200, part, sentAs(formatAvro))
+	for meaning, seven := range map[DecimalStrings]string{
+		DecimalAuto: "", DecimalBytes: prefix + "\x027", DecimalNumbers: prefix + "\x04\x02\xbc",
+	} {
+		f := newFixture(t, Config{DecimalStrings: meaning})
+		f.startRegistry()
+		post := func(value string, status int, part string) {
+			t.Helper()
+			body := fmt.Sprintf(`{"value_schema":%q,"records":[{"value":%s}]}`, schema, value)
+			f.expect("POST /topics/t", body, status, part, sentAs(formatAvro))
+		}
+		if meaning != DecimalAuto {
+			post(`{"bytes":"7"}`, 200, "")
+			f.expectStored("t", seven)
+			continue
+		}
+		for _, value := range []string{`{"bytes":"12.50"}`, `"12.5"`, `{"bytes":12.5}`, `{"bytes":"\u0004â"}`} {
+			post(value, 200, `"value_schema_id":1}`)
+		}
+		post(`{"bytes":"7"}`, 400, `ambiguous decimal \"7\": it means 0.55`)
+		for _, value := range []string{`"12,50"`, `"+12.50"`, `"$12.50"`, `"012.50"`, `"1.5e3"`} {
+			post(value, 400, "write it like 1234.50")
+		}
+		post(`"12.505"`, 400, "does not fit")
+		f.expect("POST /v3/clusters/c/topics/t/records", `{"value":{"data":{"bytes":"12.50"}}}`, 200, `"offset":4`)
+		f.expectStored("t", exact, exact, exact, exact, exact)
 	}
-	post(`"12.5"`, warning)
-	post(`12.5`, `"value_schema_id":1}`)
-	post(`"12"`, `"value_schema_id":1}`)
-	f.expect("POST /v3/clusters/c/topics/t/records", `{"value":{"data":{"bytes":"12.5"}}}`, 200, warning)
-	const prefix = "\x00\x00\x00\x00\x01\x02"
-	f.expectStored("t", prefix+"\x0812.5", prefix+"\x04\x04\xe2", prefix+"\x0412", prefix+"\x0812.5")
 }
 
 func TestTextKeyBesideASchema(t *testing.T) {

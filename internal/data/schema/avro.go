@@ -26,7 +26,9 @@ type avroSchema struct {
 	named  map[string]*avro.SchemaNode // by full name
 	node   *avroNode                   // of root
 
-	onQuotedDecimal func(n *avro.SchemaNode, text string) // is told by coerce; may be nil
+	// These are set in a copy, for one call of coerce.
+	reading    *decimalReading
+	keepsTypes bool // only decimals are converted
 }
 
 // Avro parses the Avro schema in the file at path. See the package comment for the results.
@@ -176,8 +178,10 @@ func (s *avroSchema) coerceAndEncode(b []byte) ([]byte, error) {
 	if _, quoted := given.(string); parseErr != nil || !quoted && (s.root.Type == "string" || s.root.Type == "bytes") {
 		given = string(b) // a plain string key or value is given without quotes
 	}
-	coerced, err := json.Marshal(s.coerce(s.root, given))
-	if err != nil {
+	converter := *s
+	converter.reading = &decimalReading{}
+	coerced, err := json.Marshal(converter.coerce(s.root, given))
+	if err = cmp.Or(converter.reading.formatted, err); err != nil {
 		return nil, err
 	}
 	var v any
@@ -230,7 +234,7 @@ func (s *avroSchema) coerce(n *avro.SchemaNode, v any) any {
 		}
 		others := slices.DeleteFunc(slices.Clone(n.Branches), func(b avro.SchemaNode) bool { return b.Type == "null" })
 		if v == nil || len(others) != 1 {
-			return v // let the Avro library choose the branch
+			return s.coerceBare(n, v)
 		}
 		return s.coerce(&others[0], v)
 	}
@@ -254,15 +258,12 @@ func (s *avroSchema) coerce(n *avro.SchemaNode, v any) any {
 			}
 		}
 	case json.Number, bool:
-		if n.Type == "string" {
+		if n.Type == "string" && !s.keepsTypes {
 			return fmt.Sprint(v)
 		}
 	case string:
-		if isDecimal(n) && strings.Trim(v, "-.0123456789") == "" && json.Valid([]byte(v)) {
-			if s.onQuotedDecimal != nil {
-				s.onQuotedDecimal(n, v)
-			}
-			return json.Number(v)
+		if isDecimal(n) {
+			return s.coerceDecimal(n, v)
 		}
 	}
 	return v

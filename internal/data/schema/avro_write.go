@@ -20,12 +20,14 @@ type avroWriter struct {
 	jsonScanner
 	*workspace
 	coerces bool // accepts what avroSchema.coerce converts
+	// quotesNumbers is coerces of the whole value. It also holds within a bare value of a union.
+	quotesNumbers bool
 }
 
 // fromJSON returns nil if the writer gives up.
 func (n *avroNode) fromJSON(text []byte, coerces bool) []byte {
 	return encode(func(out []byte, space *workspace) ([]byte, bool) {
-		w := avroWriter{jsonScanner{text: rawjson.View(text)}, space, coerces}
+		w := avroWriter{jsonScanner{text: rawjson.View(text)}, space, coerces, coerces}
 		// A plain string key or value is given without quotes, even if it looks like other JSON.
 		if coerces && (n.kind == avroString || n.kind == avroBytes) && w.peek() != '"' {
 			return appendAvroString(out, w.text), n.kind == avroString && n.source.LogicalType == "" && utf8.Valid(text)
@@ -148,7 +150,7 @@ func (w *avroWriter) decimal(n *avroNode) []byte {
 		w.giveUp()
 	case w.peek() == '"' && !w.coerces:
 		b := w.bytes(w.string())
-		if len(b) > maxDigits || n.kind == avroFixed && len(b) != n.source.Size {
+		if w.quotesNumbers || len(b) > maxDigits || n.kind == avroFixed && len(b) != n.source.Size {
 			w.giveUp()
 			return nil
 		}

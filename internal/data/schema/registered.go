@@ -23,10 +23,10 @@ type Registered struct {
 	Fields   map[string]textfile.Type     // as the package comment describes
 
 	FromStandard func([]byte) ([]byte, error) // the inverse of Standard
+	// FromEither takes the input of both FromJSON and FromStandard. It may return ErrAmbiguousDecimal.
+	FromEither func([]byte) ([]byte, error)
 	// RecordName is the full name of the Avro type or first Protobuf message, or the title of a JSON Schema.
 	RecordName string
-	// Doubt explains a value that FromStandard reads otherwise than a person would, or returns "". It may be nil.
-	Doubt func(text []byte) string
 
 	source format.Schema
 	avro   *avroSchema // nil for the other formats
@@ -59,7 +59,8 @@ func registeredAvro(text string, deps []format.Dependency) (*Registered, error) 
 		return nil, err
 	}
 	r := &Registered{FromJSON: s.fromJSON, FromStandard: s.fromStandardJSON, Fields: s.columns(), RecordName: root.Name}
-	r.Doubt = s.quotedDecimals(whole)
+	fromEither := s.fromEitherJSON(whole)
+	r.FromEither = fromEither
 	r.source = root
 	r.avro = s
 	inStyle := func(style style) func([]byte) ([]byte, error) {
@@ -89,6 +90,7 @@ func registeredAvro(text string, deps []format.Dependency) (*Registered, error) 
 	}
 	r.FromJSON = func(text []byte) ([]byte, error) { return withoutLength(s.fromJSON(text)) }
 	r.FromStandard = func(text []byte) ([]byte, error) { return withoutLength(s.fromStandardJSON(text)) }
+	r.FromEither = func(text []byte) ([]byte, error) { return withoutLength(fromEither(text)) }
 	if s.root.LogicalType == "" {
 		r.Legacy = r.Native
 	}
@@ -216,6 +218,7 @@ func registeredProtobuf(text string, deps []format.Dependency) (*Registered, err
 		},
 		FromJSON:     fromJSON,
 		FromStandard: fromJSON,
+		FromEither:   fromJSON,
 		RecordName:   string(first.of.FullName()),
 		Fields:       protoColumns(first.of),
 		source:       p,
@@ -247,6 +250,7 @@ func registeredJSON(text string, deps []format.Dependency) (*Registered, error) 
 		return compact(b)
 	}}
 	r.FromStandard = r.FromJSON
+	r.FromEither = r.FromJSON
 	r.source = s
 	root, _ := s.Tree.(format.Object)
 	r.RecordName = root.String("title")
