@@ -148,7 +148,7 @@ func TestTablesOfADeletedConnectorAreReported(t *testing.T) {
 	query := warningsOf("SELECT id FROM empty")
 	c.run("ottla connect pause shop")
 	c.await(query, `connector "shop" is paused; run `)
-	c.run("ottla connect delete --yes shop")
+	c.run("ottla connect delete --yes --keep-slot shop")
 	const deleted = `not updated, because connector "shop" was deleted`
 	c.await(query, deleted)
 	c.expect("ottla connect progress shop", "3", deleted)

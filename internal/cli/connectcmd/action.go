@@ -58,35 +58,6 @@ func newActions(h command.Host) []*cobra.Command {
 	}
 }
 
-func newDelete(h command.Host) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "delete NAME…",
-		Short:   "Delete connectors; their topics and offsets stay",
-		Example: "  ottla connect delete orders",
-		Args:    command.Arguments(1, -1),
-	}
-	c := rest.WorkerFlags(cmd)
-	var yes bool
-	command.YesFlag(cmd, &yes)
-	cmd.RunE = func(cmd *cobra.Command, names []string) error {
-		ctx := cmd.Context()
-		var warnings []string
-		for _, name := range names {
-			config, err := c.Connect().Config(ctx, name)
-			warnings = append(warnings, cutoverHint(h.Name(), config)...)
-			if !restclient.IsNotFound(err) { // a user may be allowed to delete a connector, but not to read it
-				warnings = append(warnings, fmt.Sprintf("this deletes the config of connector %s, and cannot be "+
-					"undone; `%s connect stop` would keep it", name, h.Name()))
-			}
-		}
-		if err := h.WarnAndConfirm(ctx, warnings, yes); err != nil {
-			return err
-		}
-		return action{restclient.Delete(), "deleted"}.apply(ctx, h, c, names)
-	}
-	return cmd
-}
-
 func newRestart(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restart NAME…", Short: "Restart connectors and their tasks", Args: command.Arguments(1, -1),

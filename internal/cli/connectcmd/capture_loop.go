@@ -29,8 +29,8 @@ func (c *captureCommand) checkNoLoop(ctx context.Context) error {
 		back, err := parseDatabaseURL(address, func(string) string { return "" })
 		if err == nil && c.wouldCapture(ctx, configs[source], c.sink.url) && c.wouldCapture(ctx, c.config, &back) {
 			return invalid([]string{fmt.Sprintf("the target is already being copied into this database, so the rows "+
-				"would circle between them; swap the URLs, or to reverse the copy, first run `%s connect delete %s %s`",
-				c.h.Name(), source, name)})
+				"would circle between them; swap the URLs, or to reverse the copy, first run `%s connect delete %s %s%s`",
+				c.h.Name(), source, name, slotFlag(configs[source]))})
 		}
 	}
 	return err

@@ -251,12 +251,7 @@ func (c *cutoverCommand) deleteSource(ctx context.Context) error {
 		return fmt.Errorf("%w\nThe application can use the target. Connector %s is stopped, and its slot retains WAL "+
 			"until you repeat this command", err, output.Escape(c.source))
 	}
-	for _, dropped := range released.Dropped {
-		fmt.Fprintln(c.h.Out, "dropped", output.Escape(dropped))
-	}
-	for _, warning := range released.Warnings {
-		c.h.Warn("%s", rest.EscapeLines(warning))
-	}
+	printReleased(c.h, released)
 	notice, err := c.delete(ctx, c.source)
 	if notice != "" && c.configs[c.source]["connector.class"] != postgresClass { // its notice is about the slot
 		fmt.Fprintln(c.h.Out, rest.EscapeLines(notice))
@@ -286,8 +281,8 @@ func (c *cutoverCommand) checkNothingLeftBehind(ctx context.Context) error {
 		return err
 	}
 	return fmt.Errorf("the source has been written since the copy ended, and the target lacks these changes: %s\n"+
-		"Connector %s stays, to capture any further changes; to end it, run `%s connect delete %[2]s`",
-		output.Escape(strings.Join(grown, ", ")), output.Escape(c.source), c.h.Name())
+		"Connector %s stays, to capture any further changes; to end it, run `%s connect delete %[2]s%[4]s`",
+		output.Escape(strings.Join(grown, ", ")), output.Escape(c.source), c.h.Name(), slotFlag(c.configs[c.source]))
 }
 
 func (c *cutoverCommand) delete(ctx context.Context, name string) (notice string, _ error) {

@@ -86,14 +86,14 @@ func planDelete(r *web.Request) (*web.Plan, error) {
 	if len(s.Tasks) > 0 {
 		effect = "This stops " + ui.Count(len(s.Tasks), "task", "tasks") + " and deletes the connector's config."
 	}
-	return &web.Plan{
+	plan := &web.Plan{
 		Title:   "Delete connector " + s.Name,
 		Crumbs:  crumbs(s.Name),
 		Button:  "Delete connector",
 		Danger:  true,
 		Confirm: s.Name,
 		Preview: ui.Notice(ui.Warn, effect,
-			"Its topics and offsets stay, and so does what it has created in other systems, such as a replication slot."),
+			"Its topics and offsets stay, and so does what it has created in other systems."),
 		Command: command(r, "delete", s.Name),
 		Done:    "Deleted connector " + s.Name + ".",
 		Next:    "/connectors",
@@ -101,7 +101,38 @@ func planDelete(r *web.Request) (*web.Plan, error) {
 			_, err := r.Connect().Act(r.Ctx, s.Name, restclient.Delete())
 			return err
 		},
-	}, err
+	}
+	config, _ := r.Connect().Config(r.Ctx, r.Name("name")) // a user may be allowed to delete it, but not to read it
+	if slot := restclient.SlotOf(config); slot != "" {
+		planSlot(r, plan, effect, slot)
+	}
+	return plan, err
+}
+
+// planSlot changes the plan for a connector with a replication slot. The slot stays unless the user follows the link.
+func planSlot(r *web.Request, plan *web.Plan, effect, slot string) {
+	name := r.Name("name")
+	if r.Value("slot") != "drop" {
+		plan.Preview = ui.Notice(ui.Warn, effect,
+			"Its topics and offsets stay. So does replication slot "+slot+", which retains the database's WAL "+
+				"without limit unless another connector continues from it. ",
+			ui.Link(ui.Path("connectors", name, "delete")+"?slot=drop", "Drop the slot too"))
+		plan.Button = "Delete connector and keep its slot"
+		plan.Command = command(r, "delete", name, "--keep-slot")
+		return
+	}
+	plan.Title += " and drop replication slot " + slot
+	plan.Preview = ui.Notice(ui.Warn, effect,
+		"Its topics stay. Without the slot, no connector can continue from its offsets.")
+	plan.Button = "Delete connector and drop its slot"
+	plan.Command = command(r, "delete", name, "--drop-slot")
+	deleteConnector := plan.Apply
+	plan.Apply = func() error {
+		if _, err := r.Connect().DropSlot(r.Ctx, name); err != nil {
+			return err
+		}
+		return deleteConnector()
+	}
 }
 
 func planResetOffsets(r *web.Request) (*web.Plan, error) {
