@@ -79,7 +79,7 @@ func TestCapturePostgres(t *testing.T) {
 		"CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY RANGE (id)",
 		"CREATE TABLE part PARTITION OF parts DEFAULT", "INSERT INTO parts VALUES (42)")
 	capture := "ottla connect capture '" + pg.URL("shop") + "' "
-	r.expect(capture+"Notes parts", "0", "keeps all records instead of being compacted")
+	r.expect(capture+"Notes parts", "0")
 	r.expect("ottla sql 'SELECT length(body) + p.id FROM notes, parts p'", "0", "32010")
 
 	// Large values appear later.
@@ -87,7 +87,8 @@ func TestCapturePostgres(t *testing.T) {
 	r.expect(capture+"later", "0")
 	exec(`INSERT INTO later SELECT 1, 0, body FROM "Notes"`, "UPDATE later SET n = 77")
 	r.await("ottla sql 'SELECT n FROM later'", "77")
-	r.expect("ottla topic describe shop.public.later | grep compact", "1")
+	r.expect("ottla topic describe shop.public.later | grep compact", "0")
+	r.expect("ottla consume shop.public.later --end | grep unavailable_value", "1")
 
 	// The connector's filters ignore case.
 	exec("CREATE TABLE users (id int PRIMARY KEY)", `CREATE TABLE "Users" AS SELECT 1 AS id`,
@@ -98,7 +99,9 @@ func TestCapturePostgres(t *testing.T) {
 	r.expect(capture+"Users", "0", "created topic shop.public.Users")
 
 	r.expect("ottla connect capture '"+pg.URL("postgres")+"' t --name shop", "1", "another class or database")
-	r.run("ottla connect delete shop")
+	r.expect("ottla connect delete shop --yes", "2", "add --drop-slot, or --keep-slot")
+	r.expect("ottla connect delete shop --drop-slot",
+		"0", "dropped replication slot ottla_shop_", "dropped publication")
 	r.expect(capture+"orders", "1", "already has records")
 }
 

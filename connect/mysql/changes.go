@@ -33,6 +33,16 @@ func (m *mapping) read(b *buffer, present []byte, failed func(*field, error) err
 	return row[:len(row)-m.hidden], err
 }
 
+// omitsValues reports whether a row image with these columns lacks one that the records have.
+func (m *mapping) omitsValues(present []byte) bool {
+	for i := range m.columns {
+		if m.table.fields[i].used && !isSet(present, i) {
+			return true
+		}
+	}
+	return false
+}
+
 // mapTable handles a table map event. It records in s.numbers how to decode the row events that follow, or nil if they
 // are to be skipped.
 func (s *stream) mapTable(ctx context.Context, e event) error {
@@ -198,6 +208,9 @@ func (s *stream) changes(ctx context.Context, b *buffer, m *mapping, op cdc.Op) 
 			return s.within(progress{at.event, at.row, int64(step)})
 		},
 	}
+	// With binlog_row_image=NOBLOB, an update omits unchanged values. No query can tell the version of a row, so only the
+	// topic's earlier records have them.
+	c.NeedsHistory = s.KeepsLargeValues && op == cdc.Update && b.err == nil && m.omitsValues(second)
 	for failed := s.unconvertible; len(b.data) > 0; at.row++ {
 		var errBefore, errAfter error
 		left := len(b.data)

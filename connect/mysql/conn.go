@@ -17,6 +17,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/internal/keystore"
 )
 
@@ -219,9 +220,9 @@ func statesTLS(cfg connect.Config) bool {
 
 func earlierDefaults(def connect.ConfigDef) []connect.EarlierDefault {
 	mode, _ := def.Lookup("database.ssl.mode")
-	return []connect.EarlierDefault{keystore.EarlierTLS(mode.Name, mode.Default, func(cfg connect.Config) bool {
+	return append(cdc.EarlierDefaults(), keystore.EarlierTLS(mode.Name, mode.Default, func(cfg connect.Config) bool {
 		return !statesTLS(cfg) && keystore.MayBePublic(cfg.String("database.hostname"))
-	})}
+	}))
 }
 
 func tlsWarnings(cfg connect.Config) []connect.Problem {

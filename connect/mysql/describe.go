@@ -13,7 +13,7 @@ import (
 // describeCaptured implements connect.Connector.Describe. It lists the tables that a configuration would capture, with
 // their topics, schemas and estimated sizes, without starting a task. It parses the server's current definitions with
 // the same code as a snapshot, so the schemas match the records that a new task would write.
-func describeCaptured(ctx context.Context, env connect.Env) (all []connect.CapturedTable, _ error) {
+func describeCaptured(ctx context.Context, env connect.Env) ([]connect.CapturedTable, error) {
 	s, problems := newSettings(env.Config)
 	if err := connect.Errors(problems); err != nil {
 		return nil, err
@@ -23,6 +23,12 @@ func describeCaptured(ctx context.Context, env connect.Env) (all []connect.Captu
 		return nil, err
 	}
 	defer c.close()
+	return s.describeTables(ctx, env, c)
+}
+
+func (s *settings) describeTables(
+	ctx context.Context, env connect.Env, c *conn,
+) (all []connect.CapturedTable, _ error) {
 	v, err := c.variables()
 	if err != nil {
 		return nil, err

@@ -40,6 +40,7 @@ func TestOperation(t *testing.T) {
 	run("replaced", noticesReplacedTable)
 	run("xa", warnsOfPreparedXA)
 	run("hidden", capturesHiddenColumns)
+	run("masked", rejectsRevealingMasks)
 	run("history", checksHistory)
 	run("definitions", checksDefinitions)
 	run("sessions", reportsSessionSettings)
@@ -209,8 +210,8 @@ func reportsSessionSettings(d *database) {
 	d.exec("SET binlog_row_image = NOBLOB; UPDATE t SET n = 3")
 	d.config["unavailable.value.placeholder"] = "?"
 	source := d.start()
-	if got := summary(source.Next()); got != "t u [1 3 ? <nil>]" {
-		d.Errorf("got %s", got)
+	if r := source.Next(); summary(r) != "t u [1 3 ? <nil>]" || !r.NeedsHistory {
+		d.Errorf("got %s with NeedsHistory=%t", summary(r), r.NeedsHistory)
 	}
 	d.awaitWarning("logged as statements")
 	d.awaitWarning("STATEMENT or MIXED may have changed rows of sessions.t")
@@ -227,6 +228,21 @@ func reportsSessionSettings(d *database) {
 }
 
 // validates runs the SQL that each problem names, and expects that to fix it.
+func rejectsRevealingMasks(d *database) {
+	d.exec("CREATE TABLE t (email varchar(9) PRIMARY KEY, secret text); CREATE TABLE u (id int PRIMARY KEY)",
+		"INSERT INTO t VALUES ('a', 'b')")
+	for column, want := range map[string]string{"email": "keys have its clear values", "secrte": "matches no column"} {
+		d.config["column.mask.with.1.chars"] = "masked.t." + column
+		if err := connect.Errors(validate(d.Context(), d.env())); err == nil || !strings.Contains(err.Error(), want) {
+			d.Errorf("a mask of %s gives %v", column, err)
+		}
+	}
+	d.config["column.mask.with.1.chars"] = "masked.t.secret"
+	d.expect("t r [a *] last")
+	d.exec("ALTER TABLE t CHANGE secret token text; INSERT INTO t VALUES ('c', 'd'); INSERT INTO u VALUES (1)")
+	d.expect("u c [1]")
+}
+
 func validates(d *database) {
 	d.exec(
 		"CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE USER weak IDENTIFIED BY 'secret'; GRANT INSERT ON t TO weak",

@@ -111,6 +111,9 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 // restoreWarnings passes the warnings and repairs in the stored offset to the emitter, and removes them from the
 // position.
 func (t *task) restoreWarnings(hasOffset bool) error {
+	if hasOffset && t.position.serverUUID == "" && t.position.repairs == "" {
+		t.emitter.Repairs.TakeOver()
+	}
 	dismissed, err := t.emitter.Warnings.Restore(t.position.warnings)
 	if err == nil {
 		err = t.emitter.Repairs.Restore(t.position.repairs, hasOffset)

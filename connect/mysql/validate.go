@@ -37,7 +37,14 @@ func validate(ctx context.Context, env connect.Env) []connect.Problem {
 	}
 	defer c.close()
 	_, more := inspect(s, c)
-	return append(problems, more...)
+	problems = append(problems, more...)
+	if connect.Errors(problems) != nil {
+		return problems
+	}
+	return append(problems, s.ValidateHidden(func() error {
+		_, err := s.describeTables(ctx, env, c)
+		return err
+	})...)
 }
 
 // inspection collects the problems of a server's set-up.

@@ -45,7 +45,9 @@ func keylessTables(d *database) {
 	d.exec("UPDATE audit SET n = 3")
 	d.config["table.include.list"] = "public.orders"
 	d.config["publication.autocreate.mode"] = "filtered"
-	d.problem(true, "removes public.audit from publication")
+	if p := d.problems(); p != nil { // no other slot can need public.audit
+		d.Fatalf("got the problems %+v", p)
+	}
 }
 
 func staleWarnings(d *database) {

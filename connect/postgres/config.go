@@ -16,6 +16,8 @@ import (
 // This file defines the connector's properties and parses them into settings. The names are Debezium's, so that an
 // existing configuration can be reused. The Doc strings become the manual's reference page.
 
+const compactionProperty = "ottla.toast.stops.compaction"
+
 func properties() connect.ConfigDef {
 	signals := configdef.Group("Signals", incremental.Properties("SCHEMA"))
 	// The common list marks the signal properties as unsupported. This connector has its own definitions.
@@ -133,13 +135,20 @@ func replicationProperties() connect.ConfigDef {
 			Check:   connect.AtLeast(0),
 			Doc:     "See `slot.max.retries`.",
 		},
-		{Name: "publication.name", Default: "dbz_publication", Doc: "The publication whose changes the server sends."},
+		{
+			Name:    "publication.name",
+			Default: "dbz_publication",
+			Doc: "The publication whose changes the server sends. If this is not set, a new slot gets " +
+				"[its own](#publications), and other slots use `dbz_publication`.",
+			UnsetDiffers: true,
+		},
 		{
 			Name:    "publication.autocreate.mode",
 			Default: "all_tables",
 			Values:  []string{"all_tables", "filtered", "no_tables", "disabled"},
 			Doc: "How to create a missing publication. `all_tables` creates it `FOR ALL TABLES`. With `filtered`, the " +
-				"task also adds captured tables, and each start removes all other tables. If this is not set, the " +
+				"task also adds captured tables, and a start removes the tables that it no longer needs. " +
+				"If this is not set, the " +
 				"task [publishes the captured tables](#publications).",
 			UnsetDiffers: true,
 		},
@@ -281,11 +290,13 @@ func recordProperties() connect.ConfigDef {
 				"After `hex:` it is hexadecimal.",
 		},
 		{
-			Name:    "ottla.toast.stops.compaction",
+			Name:    compactionProperty,
 			Type:    connect.PropertyBoolean,
 			Default: "false",
-			Doc: "Whether a compacted topic is changed to keep all records before it gets one with that placeholder. " +
-				"This needs AlterConfigs on the topic. Specific to Ottla.",
+			Doc: "Whether a compacted topic is changed to keep all records before it gets a placeholder that no " +
+				"whole row follows. This needs AlterConfigs on the topic. If this is not set, it is `true`, unless " +
+				"`" + cdc.LargeValuesProperty + "` is `placeholder`.",
+			UnsetDiffers: true,
 		},
 	}
 }
@@ -339,6 +350,7 @@ type settings struct {
 	*cdc.Settings
 	cfg               connect.Config
 	slot, publication string
+	chosenPublication string // publication, if choosePublication has changed it
 	mode              string // snapshot.mode
 	schemas, messages cdc.Filter
 	signalTables      []cdc.TableID
@@ -374,7 +386,7 @@ func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	var schemas, messages []connect.Problem
 	s.schemas, schemas = cdc.NewFilter(cfg, "schema")
 	s.messages, messages = cdc.NewFilter(cfg, "message.prefix")
-	s.stopsCompaction = cfg.Bool("ottla.toast.stops.compaction")
+	s.stopsCompaction = cfg.Bool(compactionProperty) || !cfg.IsSet(compactionProperty) && s.KeepsLargeValues
 	problems = slices.Concat(problems, schemas, messages, checkDriverProperties(cfg))
 	for _, name := range []string{"slot.name", "publication.name"} {
 		if cfg.String(name) == "" {

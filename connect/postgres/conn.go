@@ -108,9 +108,11 @@ func statesTLS(cfg connect.Config) bool {
 }
 
 func earlierDefaults() []connect.EarlierDefault {
-	return []connect.EarlierDefault{keystore.EarlierTLS("database.sslmode", "prefer", func(cfg connect.Config) bool {
-		return !statesTLS(cfg) && keystore.MayBePublic(cfg.String("database.hostname"))
-	}), earlierUnknowns()}
+	return append(
+		cdc.EarlierDefaults(), keystore.EarlierTLS("database.sslmode", "prefer", func(cfg connect.Config) bool {
+			return !statesTLS(cfg) && keystore.MayBePublic(cfg.String("database.hostname"))
+		}), earlierUnknowns(),
+	)
 }
 
 // tlsOptions reads the TLS properties, which have the names of the JDBC driver's parameters.

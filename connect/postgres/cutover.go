@@ -176,8 +176,12 @@ func (c cutoverSession) Release(ctx context.Context) (released cutover.Released,
 		return released, fmt.Errorf("cannot drop replication slot %s: %w", s.slot, err)
 	}
 
-	// `ottla connect capture` names a publication like the slot. Any other publication may have other subscribers.
-	if s.publication != s.slot || !strings.HasPrefix(s.slot, "ottla_") {
+	// `ottla connect capture` names a publication like the slot, and so does choosePublication. Any other publication
+	// may have other subscribers.
+	if err := s.choosePublication(ctx, &catalog{conn: c.conn, borrowed: true}, true); err != nil {
+		return released, err
+	}
+	if s.publication != s.ownPublication() && (s.publication != s.slot || !strings.HasPrefix(s.slot, "ottla_")) {
 		released.Warnings = []string{"publication " + quote(s.publication) + " stays, and retains no WAL"}
 		return released, nil
 	}

@@ -75,6 +75,8 @@ func compareRecords(t *testing.T, pg *testbed.Postgres, java, ours side) {
 			if s.name == ours.name { // these are Debezium's defaults
 				settings["skipped.operations"] = "t"
 				settings["ottla.repair.mode"] = "manual"
+				settings[cdc.LargeValuesProperty] = "placeholder"
+				settings["ottla.check.hidden.columns"] = "false"
 				settings[convertingProperty] = "warn"
 				settings["ottla.divergence.handling.mode"] = "warn"
 				settings[autocreateProperty] = "all_tables"

@@ -15,7 +15,7 @@ import (
 
 // This file lists the tables that a configuration captures, with their topics, schemas and sizes, without starting a
 // task or changing the database. Callers use the list to prepare topics. For example, compaction is unsafe for a table
-// whose updates omit large (TOAST) values, because it would remove the only record that has the value.
+// whose records omit large (TOAST) values, because it would remove the only record that has the value.
 
 // contentsQuery reports whether a table is empty, whether it or one of its partitions has values that updates do not
 // send, and about how many rows it has. Its arguments are the table's OID, its name and the result of estimateOf.
@@ -54,6 +54,9 @@ func describeCaptured(ctx context.Context, env connect.Env) ([]connect.CapturedT
 	s.isTracked = stored.topicMap.tracks
 	c := &catalog{env: env, cachesAllTypes: true}
 	defer c.close(ctx)
+	if err := s.choosePublication(ctx, c, len(offsets) > 0); err != nil {
+		return nil, err
+	}
 	all, err := c.describeTables(ctx, s)
 	if sqlState(err) == undefinedTable { // a table was dropped between the queries
 		return c.describeTables(ctx, s)
@@ -96,7 +99,7 @@ func (c *catalog) describeTables(ctx context.Context, s *settings) (all []connec
 			d.Key = t.Key
 		}
 		d.Rows = found[info.oid].rows
-		if found[info.oid].omitsValues {
+		if found[info.oid].omitsValues && !s.KeepsLargeValues {
 			d.KeepHistory = "an update leaves out its unchanged large (TOAST) values; to have them sent, run: " +
 				p.fullIdentitySQL(info)
 		}

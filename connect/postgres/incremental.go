@@ -114,6 +114,7 @@ func (s *stream) continueSnapshot(ctx context.Context, reached lsn) (err error) 
 	// Read no chunks while a partly written transaction is due to be sent again, or while the stream is only catching
 	// up for a regular snapshot.
 	for n := &s.incremental; err == nil && !s.resuming && s.until == 0; {
+		s.requestRereads()
 		if err := s.pollRepairs(ctx); err != nil {
 			return err
 		}
@@ -165,10 +166,13 @@ func (s *stream) nextChunk(ctx context.Context) error {
 		n.waiting = ", waiting for a lock on the table"
 		n.retryAt = time.Now().Add(chunkRetry)
 	case failure != nil:
-		if r := q.Tables[0]; r.Repair == 0 {
-			s.warn(r.Abandoned(failure))
-		} else {
+		switch r := q.Tables[0]; {
+		case r.Repair != 0:
 			s.emitter.Repairs.Abandon(r.Repair, failure)
+		case r.Required:
+			s.repairLargeValues(r.ID())
+		default:
+			s.warn(r.Abandoned(failure))
 		}
 		n.chunk = nil
 		s.position.requests = q.Next()

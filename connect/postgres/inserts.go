@@ -28,14 +28,16 @@ const (
 var errInsertsChanged = errors.New("the publications have changed; the task must restart")
 
 // insertPublication returns the name of the insert publication.
-func (s *settings) insertPublication() string {
-	name := s.publication + insertsSuffix
-	if len(name) <= maxNameBytes {
-		return name
+func (s *settings) insertPublication() string { return withSuffix(s.publication, insertsSuffix) }
+
+// withSuffix returns a name that is derived from another.
+func withSuffix(name, suffix string) string {
+	if len(name+suffix) <= maxNameBytes {
+		return name + suffix
 	}
 	// PostgreSQL would truncate the name. The hash keeps long names with a common prefix distinct.
-	end := fmt.Sprintf("_%08x%s", crc32.ChecksumIEEE([]byte(s.publication)), insertsSuffix)
-	return strings.ToValidUTF8(s.publication[:maxNameBytes-len(end)], "") + end
+	end := fmt.Sprintf("_%08x%s", crc32.ChecksumIEEE([]byte(name)), suffix)
+	return strings.ToValidUTF8(name[:maxNameBytes-len(end)], "") + end
 }
 
 // insertsQuery reports whether the insert publication exists, and whether the stream may use it. The server sends the

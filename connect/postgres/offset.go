@@ -51,6 +51,8 @@ type offset struct {
 	requests          *requests
 	warnings          string // see cdc.Warnings; task.at sets it
 	repairs           string // likewise; see cdc.Repairs
+	incomplete        string // likewise; see incompleteTables
+	publication       string // likewise; see choosePublication
 
 	// These are nil if the offset lacks them, as those of Debezium do.
 	timeline  *timeline
@@ -175,7 +177,10 @@ func (o *offset) MarshalJSON() ([]byte, error) {
 		}
 		m["ottla_checksums"] = string(text)
 	}
-	for name, text := range map[string]string{"ottla_warnings": o.warnings, "ottla_repairs": o.repairs} {
+	for name, text := range map[string]string{
+		"ottla_warnings": o.warnings, "ottla_repairs": o.repairs, "ottla_incomplete": o.incomplete,
+		"ottla_publication": o.publication,
+	} {
 		if text != "" {
 			m[name] = text
 		}
@@ -238,6 +243,7 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 		Checksums   string `json:"ottla_checksums"`
 		Warnings    string `json:"ottla_warnings"`
 		Repairs     string `json:"ottla_repairs"`
+		Incomplete  string `json:"ottla_incomplete"`
 	}
 	if err := json.Unmarshal(data, &m); err != nil {
 		return err
@@ -250,6 +256,7 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 		incremental: m.Incremental != "",
 		warnings:    m.Warnings,
 		repairs:     m.Repairs,
+		incomplete:  m.Incomplete,
 	}
 	o.commit = cmp.Or(lsn(m.Commit), o.lsn)
 	if o.lsn == 0 {

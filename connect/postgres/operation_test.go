@@ -434,6 +434,7 @@ func unsentValue(d *database) {
 	s.Next()
 	offsets := d.stop(s)
 	d.exec("UPDATE t SET n = 2")
+	d.config[cdc.LargeValuesProperty] = "placeholder"
 	d.config[convertingProperty] = "fail"
 	offsets = d.fails(offsets, "column v: an update has left out a large unchanged value")
 	delete(d.config, convertingProperty)

@@ -51,6 +51,75 @@ func (r *reader) string() string {
 	return s
 }
 
+// keepaliveMessage is the kind that header returns for a keepalive. No message of pgoutput has it.
+const keepaliveMessage = 'k'
+
+// header reads the start of a message of the replication protocol, which is either a keepalive or WAL data that wraps
+// one pgoutput message.
+func (r *reader) header() (kind byte, at lsn) {
+	kind = r.byte()
+	at = r.lsn()
+	if kind == keepaliveMessage && !r.invalid {
+		return kind, at
+	}
+	r.bytes(16) // the end of the WAL and the server's clock
+	return r.byte(), at
+}
+
+// begin reads the position of a transaction's commit record, its commit time and its ID.
+func (r *reader) begin() (commit lsn, micros int64, xid uint32) {
+	return r.lsn(), r.micros(), r.uint32()
+}
+
+// commit reads the end of a commit record.
+func (r *reader) commit() lsn {
+	r.bytes(9) // flags and the start of the commit record
+	return r.lsn()
+}
+
+// truncates reports whether a TRUNCATE message names a table.
+func (r *reader) truncates(oid uint32) bool {
+	n := r.uint32()
+	r.byte() // CASCADE and RESTART IDENTITY
+	for i := uint32(0); i < n && !r.invalid; i++ {
+		if r.uint32() == oid {
+			return true
+		}
+	}
+	return false
+}
+
+// operation returns the operation of an INSERT, UPDATE or DELETE message, and its name in offsets.
+func operation(kind byte) (cdc.Op, string) {
+	switch kind {
+	case 'U':
+		return cdc.Update, "UPDATE"
+	case 'D':
+		return cdc.Delete, "DELETE"
+	}
+	return cdc.Create, "INSERT"
+}
+
+// rows reads the rows of a change, which have n columns, into the two buffers. before or after is nil if the change
+// has no such row. part is the kind of the first: K for the old key, O for the old row, and N for the new row.
+func (r *reader) rows(op cdc.Op, n int, oldBuffer, newBuffer *tuple) (part byte, before, after *tuple) {
+	if part = r.byte(); part != 'N' {
+		before = oldBuffer
+		r.tuple(before, n)
+		if op == cdc.Update {
+			r.byte() // the N before the new row
+		}
+	}
+	if op != cdc.Delete {
+		after = newBuffer
+		r.tuple(after, n)
+		if before != nil {
+			after.fill(before)
+		}
+	}
+	return part, before, after
+}
+
 // tuple is a row as text. A null or unchanged value is nil.
 type tuple struct {
 	values    [][]byte

@@ -5,7 +5,8 @@
 // validation (validate.go). The task then takes a snapshot of the existing rows if necessary (snapshot.go), and turns
 // the messages of the pgoutput plugin into records (stream.go). An offset can identify any record of the snapshot or
 // the stream, so a task resumes exactly where it stopped. Rows in a signaling table request incremental snapshots,
-// whose chunks are emitted between transactions (incremental.go).
+// whose chunks are emitted between transactions (incremental.go). The large values that an update omits are read from
+// the table (toast*.go).
 //
 // The stream has no DDL, so the offset also records the table and key behind each topic (topicmap.go). This map
 // supplies the key of a change whose table has since been altered or dropped. Comparing the map with the catalog shows
@@ -36,6 +37,7 @@ import (
 //   - Logical messages are counted as "message" in the END record of a transaction.
 //   - An incremental snapshot adds no rows to the signaling table, and does not continue after a move to or from
 //     Debezium.
+//   - An update has its unchanged large values, unless ottla.large.values=placeholder.
 //   - A column that matches both a mask and a truncation is masked.
 //
 // The types of PostGIS and pgvector have not been compared with Debezium.
@@ -73,12 +75,16 @@ func leftovers(cfg connect.Config) string {
 	if cfg.String("snapshot.mode") == "initial_only" || cfg.Bool("slot.drop.on.stop") {
 		return ""
 	}
+	publication := quote(cfg.String("publication.name"))
+	if !cfg.IsSet("publication.name") {
+		publication = quote(withSuffix(cfg.String("slot.name"), ownSuffix)) + " or " + publication
+	}
 	// Suggest no DROP PUBLICATION, because the server does not show whether other connectors use the publication.
 	return fmt.Sprintf("Publication %s remains, and retains no WAL; so does one whose name ends with "+insertsSuffix+
 		", if it exists. "+
 		"Other connectors may share it: "+
 		"dropping it makes them fail until they get a new slot and a new snapshot. "+
 		"Replication slot %s in database %s retains WAL until it is dropped. If no other connector will use the slot, run: %s",
-		quote(cfg.String("publication.name")), cfg.String("slot.name"), cfg.String("database.dbname"),
+		publication, cfg.String("slot.name"), cfg.String("database.dbname"),
 		dropSlotSQL(cfg.String("slot.name")))
 }

@@ -68,7 +68,11 @@ func (r *review) alterPublication() *publication {
 	alter := "ALTER PUBLICATION " + quote(r.publication)
 	// A running task removes nothing, or two connectors that share a publication would never agree.
 	removes := !r.running && !srv.paired
-	removed := func(t tableInfo) bool { return removes && !r.wanted(t) && srv.listed[t.oid].oid != 0 }
+	removed := func(t tableInfo) bool {
+		// A table that this connector has never captured may be listed for the reader of another slot.
+		isOwn := !srv.hasOtherSlots || r.isTracked(t.oid)
+		return removes && isOwn && !r.wanted(t) && srv.listed[t.oid].oid != 0
+	}
 	// Tables that have lost their replica identity are dropped even by a running task, to make them writable again.
 	withdrawn := r.withdraw()
 	kept := newPublication(srv.tables, func(t tableInfo) bool {
@@ -83,13 +87,6 @@ func (r *review) alterPublication() *publication {
 	}
 	if list := r.tableList(removed); list != "" {
 		r.setup = append(r.setup, alter+" DROP TABLE "+list+";")
-	}
-	isUnrequested := func(t tableInfo) bool { return removed(t) && !r.Removed.Match(t.id.String()) }
-	if names := r.tableNames(isUnrequested); names != "" {
-		r.warn("publication.name",
-			"with publication.autocreate.mode=filtered, a start removes %s from publication %s, "+
-				"so a connector that shares it would miss their changes; "+
-				"give each connector its own publication.name", names, quote(r.publication))
 	}
 	if list := r.tableList(func(t tableInfo) bool { return withdrawn[t.oid] }); list != "" {
 		r.setup = append(r.setup, alter+" DROP TABLE "+list+";")

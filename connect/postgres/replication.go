@@ -48,14 +48,29 @@ func (t *task) replicate(ctx context.Context, until lsn) error {
 	}()
 
 	s := newStream(t, until)
+	s.input.receive = func() ([]byte, error) { return t.receiveData(conn) }
 	for err = s.report(ctx); err == nil && !s.finished; {
-		var msg pgproto3.BackendMessage
-		if msg, err = conn.Frontend().Receive(); err != nil {
-			err = fmt.Errorf("replication connection lost: %w", err)
+		var data []byte
+		if data, err = s.input.next(); err == nil {
+			err = s.receive(ctx, data)
+		}
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return err
+}
+
+// receiveData returns the next message of the replication protocol, which is valid until the next call.
+func (t *task) receiveData(conn *pgconn.PgConn) ([]byte, error) {
+	for {
+		msg, err := conn.Frontend().Receive()
+		if err != nil {
+			return nil, fmt.Errorf("replication connection lost: %w", err)
 		}
 		switch msg := msg.(type) {
 		case *pgproto3.CopyData:
-			err = s.receive(ctx, msg.Data)
+			return msg.Data, nil
 		case *pgproto3.ErrorResponse:
 			err = fmt.Errorf("replication from slot %s failed: %w", t.slot, pgconn.ErrorResponseToPgError(msg))
 			// 42704 is undefined_object. The server looks the publication up as of each change, so creating it
@@ -65,14 +80,11 @@ func (t *task) replicate(ctx context.Context, until lsn) error {
 					"%w; the slot has changes from before the publication was created, which cannot be read. "+
 						"Run %s and set snapshot.mode=when_needed", err, dropSlotSQL(t.slot))
 			}
+			return nil, err
 		case *pgproto3.CopyDone, *pgproto3.CommandComplete:
-			err = errors.New("the server ended replication, usually because it is shutting down")
+			return nil, errors.New("the server ended replication, usually because it is shutting down")
 		}
 	}
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	return err
 }
 
 // startReplication opens a connection and starts streaming from the task's position. It retries while the slot is in

@@ -20,6 +20,7 @@ type server struct {
 	superuser           bool
 	slots, maxSlots     int
 	maxSenders          int
+	hasOtherSlots       bool  // other logical slots of the database exist, whose readers may share the publication
 	oldestXID           int64 // all earlier transactions have ended
 	slot                slotState
 	tables              []tableInfo
@@ -90,17 +91,18 @@ const serverQuery = `SELECT current_setting('server_version_num')::int, pg_is_in
 		coalesce(to_json(p)->>'pubviaroot' = 'true', false), coalesce(to_json(p)->>'pubgencols' = 's', false),
 		concat(CASE WHEN pubinsert THEN 'c' END, CASE WHEN pubupdate THEN 'u' END, CASE WHEN pubdelete THEN 'd' END,
 			CASE WHEN pubtruncate THEN 't' END), coalesce(pg_has_role(pubowner, 'USAGE'), false),
-		array(SELECT rolname::text FROM pg_roles WHERE rolname = ANY ($2::text[]))
+		array(SELECT rolname::text FROM pg_roles WHERE rolname = ANY ($2::text[])),
+		EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database() AND slot_name <> $3 AND NOT temporary)
 	FROM pg_roles LEFT JOIN pg_publication p ON pubname = $1 WHERE rolname = current_user`
 
 // read reads the set-up as the connection's transaction sees it.
 func (srv *server) read(ctx context.Context, conn *pgx.Conn, s *settings) error {
 	var roles []string
-	err := conn.QueryRow(ctx, serverQuery, s.publication, hostingRoles()).Scan(
+	err := conn.QueryRow(ctx, serverQuery, s.publication, hostingRoles(), s.slot).Scan(
 		&srv.version, &srv.standby, &srv.walLevel, &srv.replicates, &srv.creates, &srv.superuser,
 		&srv.slots, &srv.maxSlots, &srv.maxSenders, &srv.oldestXID,
 		&srv.publicationOID, &srv.allTables, &srv.viaRoot, &srv.sendsStored, &srv.operations,
-		&srv.ownsPublication, &roles,
+		&srv.ownsPublication, &roles, &srv.hasOtherSlots,
 	)
 	// The remaining queries need a supported release. The caller reports the version.
 	if err != nil || srv.version < oldestVersion {

@@ -51,7 +51,9 @@ type stream struct {
 	// lastDescribed are the last two tables that were described since the last change, in that order.
 	lastDescribed [2]uint32
 
+	input       receiver
 	incremental chunkReader
+	toast       map[uint32]*toastReader // by table
 
 	before, after tuple
 	change        cdc.Change
@@ -65,6 +67,7 @@ func newStream(t *task, until lsn) *stream {
 		described:   map[uint32]relation{},
 		checked:     map[uint32]bool{},
 		unusable:    map[uint32]bool{},
+		toast:       map[uint32]*toastReader{},
 		changedSums: checksums{},
 		resume:      t.position.resume(),
 		source:      t.newSourceBlock(),
@@ -81,14 +84,9 @@ func newStream(t *task, until lsn) *stream {
 // receive processes a message of the replication protocol.
 func (s *stream) receive(ctx context.Context, data []byte) error {
 	r := &reader{data: data}
-	kind := r.byte()
-	at := r.lsn()
-	// A message is either a keepalive (k) or WAL data, which wraps one pgoutput message.
-	if kind == 'k' && !r.invalid {
+	switch kind, at := r.header(); kind {
+	case keepaliveMessage:
 		return s.keepalive(ctx, at)
-	}
-	r.bytes(16) // the end of the WAL and the server's clock
-	switch kind = r.byte(); kind {
 	case 'B':
 		return s.begin(ctx, r, at)
 	case 'C':
@@ -183,9 +181,8 @@ func (s *stream) report(ctx context.Context) error {
 }
 
 func (s *stream) begin(ctx context.Context, r *reader, at lsn) error {
-	commit := r.lsn()
-	micros := r.micros()
-	xid := int64(r.uint32())
+	commit, micros, id := r.begin()
+	xid := int64(id)
 	if s.finished = s.until != 0 && commit >= s.until; s.finished || r.invalid {
 		return r.check()
 	}
@@ -222,8 +219,7 @@ func (s *stream) begin(ctx context.Context, r *reader, at lsn) error {
 }
 
 func (s *stream) commit(ctx context.Context, r *reader) error {
-	r.bytes(9) // flags and the start of the commit record
-	end := r.lsn()
+	end := r.commit()
 	if err := r.check(); err != nil {
 		return err
 	}
@@ -305,38 +301,14 @@ func (s *stream) emit(ctx context.Context, t *table, done cdc.Step) error {
 
 // row processes an INSERT, UPDATE or DELETE message.
 func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
-	op := cdc.Create
-	name := "INSERT"
-	switch kind {
-	case 'U':
-		op = cdc.Update
-		name = "UPDATE"
-	case 'D':
-		op = cdc.Delete
-		name = "DELETE"
-	}
+	op, name := operation(kind)
 	done := s.next(name, at)
 	t, err := s.table(ctx, r)
 	s.notePartition(t)
 	if t == nil {
 		return err
 	}
-	part := r.byte() // K for the old key, O for the old row, N for the new row
-	var before, after *tuple
-	if part != 'N' {
-		before = &s.before
-		r.tuple(before, len(t.columns))
-		if op == cdc.Update {
-			r.byte() // the N before the new row
-		}
-	}
-	if op != cdc.Delete {
-		after = &s.after
-		r.tuple(after, len(t.columns))
-		if before != nil {
-			after.fill(before)
-		}
-	}
+	part, before, after := r.rows(op, len(t.columns), &s.before, &s.after)
 	if err := r.check(); err != nil {
 		return err
 	}
@@ -380,7 +352,16 @@ func (s *stream) emitRow(ctx context.Context, t *table, part byte, before, after
 			return err
 		}
 	}
-	c.NeedsHistory = s.stopsCompaction && after != nil && t.omitsValues(after)
+	c.NeedsHistory = false
+	c.RowFollows = false
+	s.incomplete.forget(t, before, after)
+	switch {
+	case after == nil || !t.omitsValues(after):
+	case s.KeepsLargeValues:
+		s.completeRow(ctx, t, before, after)
+	default:
+		c.NeedsHistory = s.stopsCompaction
+	}
 	// Check the schema only against whole rows. An old key has null in all other columns.
 	if part == 'O' {
 		if t, err = s.refresh(ctx, t, &s.before); err != nil {

@@ -25,9 +25,10 @@ type table struct {
 	relation        relation
 	qualified       string // the name, as in the topic map
 	columns         []column
-	namespace, name any  // for the source block
-	keyInIdentity   bool // an old key in the stream has all columns of the record's key
-	deferrable      bool // two rows can have the record's key until their transaction ends
+	identity        []int // see relation.identityColumns
+	namespace, name any   // for the source block
+	keyInIdentity   bool  // an old key in the stream has all columns of the record's key
+	deferrable      bool  // two rows can have the record's key until their transaction ends
 	warnings        *cdc.Warnings
 }
 
@@ -64,6 +65,7 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		relation:      rel,
 		qualified:     rel.id.String(),
 		columns:       make([]column, len(rel.columns)),
+		identity:      rel.identityColumns(),
 		namespace:     rel.id.Namespace,
 		name:          rel.id.Name,
 		keyInIdentity: true,

@@ -46,9 +46,10 @@ type task struct {
 	// reconciledXID is the oldest transaction that was running when the catalog of the last reconcile was read, or 0.
 	reconciledXID uint32
 
-	postponed postponement
-	warnings  warnings
-	gauges    map[string]float64
+	incomplete incompleteTables
+	postponed  postponement
+	warnings   warnings
+	gauges     map[string]float64
 }
 
 func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err error) {
@@ -90,7 +91,11 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	if err != nil {
 		return err
 	}
-	if err := t.emitter.Repairs.Restore(t.position.repairs, found); err != nil {
+	if found && t.position.topicMap == nil && t.position.repairs == "" {
+		t.emitter.Repairs.TakeOver()
+	}
+	if err := errors.Join(t.emitter.Repairs.Restore(t.position.repairs, found),
+		t.incomplete.restore(t.position.incomplete)); err != nil {
 		return err
 	}
 	if t.rewound, err = t.emitter.Repairs.FollowsRewind(ctx, t.partition); err != nil {
@@ -209,6 +214,9 @@ func (t *task) startAtSlot(ctx context.Context, slot slotState, create bool) err
 
 // prepare checks the server's set-up, and makes the changes that the configuration asks for.
 func (t *task) prepare(ctx context.Context, hasOffset bool) error {
+	if err := t.choosePublication(ctx, &t.catalog, hasOffset); err != nil {
+		return connect.Errors([]connect.Problem{connectionProblem(t.settings, err)})
+	}
 	r := inspect(ctx, t.settings, &t.catalog, false)
 	if err := connect.Errors(r.problems); err != nil {
 		return err
@@ -268,6 +276,8 @@ func isInUse(err error) bool { return sqlState(err) == objectInUse }
 func (t *task) at(o offset) connect.Position {
 	o.warnings = t.emitter.Warnings.Stored()
 	o.repairs = t.emitter.Repairs.Stored()
+	o.incomplete = t.incomplete.stored
+	o.publication = t.chosenPublication
 	return connect.Position{Partition: t.partition, Offset: &o}
 }
 

@@ -35,11 +35,30 @@ func validate(ctx context.Context, env connect.Env) []connect.Problem {
 	}
 	c := &catalog{env: env}
 	defer c.close(ctx)
-	problems = inspect(ctx, s, c, false).problems
+	if err := s.choosePublication(ctx, c, false); err != nil {
+		return append([]connect.Problem{connectionProblem(s, err)}, tlsWarnings(env.Config)...)
+	}
+	r := inspect(ctx, s, c, false)
+	problems = r.problems
+	if connect.Errors(problems) == nil {
+		problems = append(problems, s.ValidateHidden(func() error { return c.buildSchemas(ctx, r) })...)
+	}
 	if connect.Errors(problems) == nil && s.streams() && isProxied(c.conn.PgConn()) {
 		problems = append(problems, checkReplicationPasses(ctx, env)...)
 	}
 	return append(problems, tlsWarnings(env.Config)...)
+}
+
+// buildSchemas builds the schemas of all captured tables.
+func (c *catalog) buildSchemas(ctx context.Context, r *review) error {
+	for _, t := range r.server.tables {
+		if definition, isCaptured := r.server.definitions[t.oid]; isCaptured {
+			if _, err := c.schemasOf(ctx, r.settings, t.id, definition); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // inspect reads the server's set-up and reviews it. The result has the statements that a task must run, and the

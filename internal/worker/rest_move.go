@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -276,6 +277,9 @@ func (m *mover) check(ctx context.Context, body moveRequest) (map[string]string,
 	if !body.SameConverters || class.Converter != nil {
 		err = checkConverters(config)
 	}
+	if err == nil && body.To == connectstatus.Java && from.kind != "sink" {
+		err = m.checkPublication(ctx, config)
+	}
 	if err == nil {
 		err = m.runtimeNamed(body.To).admit(ctx, config)
 	}
@@ -283,6 +287,24 @@ func (m *mover) check(ctx context.Context, body moveRequest) (map[string]string,
 		err = reject(http.StatusBadRequest, "a move cannot turn a source into a sink, or a sink into a source")
 	}
 	return config, next, err
+}
+
+// checkPublication rejects the move of a PostgreSQL connector whose slot has a publication that only Ottla would find.
+func (m *mover) checkPublication(ctx context.Context, config map[string]string) error {
+	if config["database.dbname"] == "" || config["publication.name"] != "" {
+		return nil
+	}
+	offsets, err := m.runtimeNamed(connectstatus.Ottla).Offsets(ctx)
+	for _, o := range offsets {
+		var stored struct {
+			Publication string `json:"ottla_publication"`
+		}
+		if json.Unmarshal(o.Offset, &stored) == nil && stored.Publication != "" {
+			return reject(http.StatusBadRequest, "The slot of connector %s has its own publication, which Debezium "+
+				"would not use. Set publication.name=%s", m.name, stored.Publication)
+		}
+	}
+	return err
 }
 
 // dropsSlotOnStop reports whether a PostgreSQL connector gives up its position when it stops.

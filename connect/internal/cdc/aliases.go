@@ -12,7 +12,7 @@ import (
 )
 
 // After ALTER TABLE orders RENAME TO purchases, the table's changes go to the topic of purchases, and the views and
-// consumers of the topic of orders would get no more records. With RenamedTablesProperty, the task keeps orders as an
+// consumers of the topic of orders would get no more records. By default, the task keeps orders as an
 // alias of purchases: it writes each change of purchases a second time, as a change of orders. To a reader of the old
 // topic, the table was never renamed.
 //
@@ -26,7 +26,7 @@ const RenamedTablesProperty = "ottla.renamed.tables"
 func aliasProperties() connect.ConfigDef {
 	return connect.ConfigDef{{
 		Name:    RenamedTablesProperty,
-		Default: "warn",
+		Default: "follow",
 		Values:  []string{"warn", "follow"},
 		Doc: "With `follow`, the old topic of a [renamed table](../capture.md#renamed-and-dropped-tables) of " +
 			"PostgreSQL, MySQL or MariaDB keeps getting the table's changes, in addition to the new topic. That " +
@@ -63,6 +63,9 @@ func (r *Repairs) aliasedTable(id TableID) TableID {
 	}
 	return id
 }
+
+// HasAlias reports whether the changes of a table also go to the topic of a former name.
+func (r *Repairs) HasAlias(id TableID) bool { return r.aliasesOf(id) != nil }
 
 // aliasesOf returns the former names of a table.
 func (r *Repairs) aliasesOf(id TableID) (names []TableID) {

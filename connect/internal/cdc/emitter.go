@@ -2,6 +2,7 @@ package cdc
 
 import (
 	"context"
+	"errors"
 	"math"
 	"reflect"
 	"slices"
@@ -50,6 +51,7 @@ type Change struct {
 	// PartialBefore is set if Before lacks a key column, so that it cannot show a key change.
 	PartialBefore bool
 	NeedsHistory  bool // see connect.SourceRecord
+	RowFollows    bool // After lacks large values, but a later record of its key will have them or delete the row
 	Source        *connect.Struct
 	TransactionID string // needed only if Emitter.Transactions is set
 
@@ -120,6 +122,13 @@ func (e *Emitter) Change(ctx context.Context, c *Change) error {
 
 func (e *Emitter) change(ctx context.Context, c *Change) error {
 	t := c.Table
+	if t.hiding != nil && c.Op != Truncate {
+		if exposure := e.Repairs.admitHidden(t); exposure != "" {
+			if err := e.Repairs.RejectRow(t.ID, errors.New(exposure)); err != nil || !e.Repairs.Suspended(t.ID) {
+				return err
+			}
+		}
+	}
 	// If the key lacks a column, different rows can overwrite each other in the topic.
 	warning := Warning{Fault: StaleRows, Table: t.ID, Message: t.WrongKey, Incurable: true}
 	switch {
@@ -203,6 +212,13 @@ func (e *Emitter) event(
 			headers = append(headers, connect.Header{Name: change.AutoRepairHeader, Schema: e.text, Value: "true"})
 		}
 		c.Table.oldValues = nil
+	}
+	if c.RowFollows && after != nil {
+		headers = append(slices.Clip(headers), connect.Header{
+			Name:   change.ReadingHeader,
+			Schema: e.text,
+			Value:  "pending",
+		})
 	}
 	now := time.Now().UnixNano()
 	// One allocation holds the struct and its values.

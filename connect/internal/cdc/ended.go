@@ -50,6 +50,7 @@ type rename struct {
 // renames in their order. PostgreSQL's catalog has no order: after t has become t_old and t_new has become t, the names
 // alone could suggest that t_new has become t, and then t_old.
 func (r *Repairs) NoteRename(former, current TableID, identity uint32) {
+	r.renameHidden(former, current)
 	if r.worker == nil {
 		return
 	}

@@ -29,7 +29,7 @@ func Properties() connect.ConfigDef {
 		configdef.Group("Topics and records",
 			slices.Concat(recordProperties(), policyProperties(), repairProperties())),
 		configdef.Group("Tables and columns",
-			slices.Concat(filterProperties(), selectionProperties(), aliasProperties())),
+			slices.Concat(filterProperties(), hiddenProperties(), selectionProperties(), aliasProperties())),
 		configdef.Group("Types", typeProperties()),
 		configdef.Group("Not supported", unsupportedProperties()),
 		IgnoredIntegers(
@@ -168,8 +168,19 @@ func recordProperties() connect.ConfigDef {
 				"or is logged and skipped. If neither property is set, such a row suspends its table instead.",
 			UnsetDiffers: true,
 		},
+		{
+			Name:    LargeValuesProperty,
+			Default: "keep",
+			Values:  []string{"keep", "placeholder"},
+			Doc: "How to handle an update whose unchanged large values the database does not log. With `keep`, the " +
+				"task reads them from PostgreSQL's table, and otherwise stops the topic's compaction. " +
+				"With `placeholder`, it only writes `unavailable.value.placeholder`, as Debezium does.",
+		},
 	}
 }
+
+// LargeValuesProperty decides whether a placeholder may replace a value in a compacted topic.
+const LargeValuesProperty = "ottla.large.values"
 
 func filterProperties() connect.ConfigDef {
 	list := func(name, doc string, aliases ...string) connect.Property {
@@ -186,7 +197,7 @@ func filterProperties() connect.ConfigDef {
 		list("table.exclude.list", "the qualified names of the tables to leave out.", "table.blacklist"),
 		list("column.include.list", "the qualified names of the columns that values contain. Keys are not affected.",
 			"column.whitelist"),
-		list("column.exclude.list", "the qualified names of the columns that values leave out. Keys are not affected.",
+		list("column.exclude.list", "the qualified names of the columns that values leave out.",
 			"column.blacklist"),
 		list("snapshot.include.collection.list",
 			"the captured tables that the snapshot reads. By default it reads all."),

@@ -35,8 +35,8 @@ func repairProperties() connect.ConfigDef {
 			Name:   repair.ModeProperty,
 			Values: []string{"auto", "manual"},
 			Doc: "Whether the task reads a table again by itself if its topic may differ from it, or only warns until " +
-				"you run `ottla connect snapshot`. The default is `auto`, unless the first offset of the connector " +
-				"was written without support for repairs, as by Debezium.",
+				"you run `ottla connect snapshot`. The default is `auto`, unless Ottla 1.1.0 or earlier has continued " +
+				"the connector from an offset without repairs, such as Debezium's.",
 		},
 		{
 			Name:    MaxRowsProperty,
@@ -159,7 +159,7 @@ func (j *job) underWay() bool { return !connectstatus.Table{State: j.State}.Stuc
 
 // repairState is the member ottla_repairs of an offset.
 type repairState struct {
-	// New is set if the connector's first start found no offset.
+	// New is set if the connector's first start found no offset, or Debezium's.
 	New bool `json:"new,omitempty"`
 	// Strict is set at that first start; see IsStrict. Some stored offsets have New without it.
 	Strict bool `json:"strict,omitempty"`
@@ -169,9 +169,10 @@ type repairState struct {
 	Skipped  []skippedTable `json:"skipped,omitempty"`
 	// Owners are the tables that own a topic to which other names could map too. Suffixed are the tables that were
 	// given a different topic after a collision.
-	Owners   []storedTable `json:"owners,omitempty"`
-	Suffixed []storedTable `json:"suffixed,omitempty"`
-	Aliases  []alias       `json:"aliases,omitempty"`
+	Owners   []storedTable   `json:"owners,omitempty"`
+	Suffixed []storedTable   `json:"suffixed,omitempty"`
+	Aliases  []alias         `json:"aliases,omitempty"`
+	Hidden   []hiddenColumns `json:"hidden,omitempty"`
 	// Requests are the latest requests that the task has accepted or rejected, so that it acts on none twice.
 	Requests []connectstatus.Request `json:"requests,omitempty"`
 	Topics   knownTopics             `json:"topics,omitzero"`
@@ -236,6 +237,9 @@ func newRepairs(e *Emitter, env connect.Env) *Repairs {
 	r.hasOutbox = r.worker != nil && r.worker.HasOutbox()
 	return r
 }
+
+// TakeOver is called before Restore if the offset is Debezium's. The connector then repairs by default, like a new one.
+func (r *Repairs) TakeOver() { r.state.New = r.worker != nil }
 
 // Restore loads the state from an offset. It must be called after Warnings.Restore, even if there is no offset.
 func (r *Repairs) Restore(stored string, hadOffset bool) error {

@@ -12,11 +12,12 @@ import (
 // Settings holds the parsed properties that all change-capture sources share, such as filters, masks and key overrides.
 // Validation and tasks both call NewSettings, so they accept the same configurations.
 type Settings struct {
-	Prefix         string
-	Tables         Filter
-	SnapshotTables Filter
-	Removed        Patterns // the tables of ExcludeProperty; Tables excludes them too
-	SkipsUnfit     bool     // SkipProperty
+	Prefix           string
+	Tables           Filter
+	SnapshotTables   Filter
+	Removed          Patterns // the tables of ExcludeProperty; Tables excludes them too
+	SkipsUnfit       bool     // SkipProperty
+	KeepsLargeValues bool     // LargeValuesProperty
 
 	cfg                               connect.Config
 	delimiter                         string
@@ -24,6 +25,8 @@ type Settings struct {
 	columns                           Filter
 	keys                              Patterns // of qualified columns, in the order of the key
 	masks                             []mask
+	hiding                            []hidingRule
+	review                            *columnReview // nil outside ValidateHidden
 	propagateColumns, propagateTypes  Patterns
 	skipped                           string // the letters of skipped.operations
 	onlySnapshot                      bool
@@ -37,6 +40,7 @@ func NewSettings(cfg connect.Config) (*Settings, []connect.Problem) {
 		delimiter:        cfg.String("topic.delimiter"),
 		schemaAdjustment: cfg.String("schema.name.adjustment.mode"),
 		fieldAdjustment:  cfg.String("field.name.adjustment.mode"),
+		KeepsLargeValues: cfg.String(LargeValuesProperty) == "keep",
 		SnapshotTables:   Filter{Include: checked(cfg.String("snapshot.include.collection.list"))},
 		propagateColumns: checked(cfg.String("column.propagate.source.type")),
 		propagateTypes:   checked(cfg.String("datatype.propagate.source.type")),
@@ -55,6 +59,7 @@ func NewSettings(cfg connect.Config) (*Settings, []connect.Problem) {
 	}
 	s.columns, more = NewFilter(cfg, "column")
 	problems = append(problems, more...)
+	s.addHidingRules("column.exclude.list", s.columns.Exclude)
 	var err error
 	if s.keys, err = parseKeyColumns(cfg.String("message.key.columns")); err != nil {
 		problems = append(problems, connect.Problem{Property: "message.key.columns", Message: err.Error()})
@@ -69,6 +74,7 @@ func NewSettings(cfg connect.Config) (*Settings, []connect.Problem) {
 		} else if ok {
 			m.columns = checked(original[name])
 			s.masks = append(s.masks, m)
+			s.addHidingRules(name, m.columns)
 		}
 	}
 	for _, table := range cfg.List("snapshot.select.statement.overrides") {

@@ -12,7 +12,7 @@ import (
 
 // This file builds the key, value and envelope schemas of a table, and projects rows onto them. Filters and masks are
 // matched once for each version of a table, and not for each row. They apply only to the value: if an excluded column
-// were also removed from the key, different rows could get the same key.
+// were also removed from the key, different rows could get the same key. See hidden.go.
 
 // ComputedDefaultParameter marks an optional field whose column has a computed default, such as now(), that the schema
 // cannot express. If such a column is added, a sink must not assume that the older rows have null in it.
@@ -61,6 +61,7 @@ type Table struct {
 	masks  []func(any) any // for each of values; may be nil
 	whole  bool            // no column is omitted or masked, so a row needs no copy
 
+	hiding    *tableHiding       // nil unless Settings.HidesColumns
 	oldValues *connect.Header    // the OldValuesHeader for the next row, or nil
 	aliases   map[TableID]*Table // the results of aliasOf
 }
@@ -100,6 +101,7 @@ func (s *Settings) NewTable(id TableID, columns []Column, primaryKey []string, s
 			})
 		}
 	}
+	s.checkHidden(t, columns)
 	t.Envelope = &connect.Schema{
 		Type:    connect.TypeStruct,
 		Name:    s.SchemaName(t.Topic + ".Envelope"),

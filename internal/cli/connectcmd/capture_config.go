@@ -32,7 +32,8 @@ func (u *databaseURL) defaultName(table string) string {
 }
 
 // captureDefaults returns the config of a new connector, without its connection and its tables. The ID of the cluster
-// keeps its slot or replica ID apart from that of another cluster that captures the same database.
+// keeps its slot or replica ID apart from that of another cluster that captures the same database. A property that
+// prevents a wrong result belongs in the connector's defaults; the test lists why each of these does not.
 func captureDefaults(class, name, clusterID string) map[string]string {
 	config := map[string]string{
 		"name":            name,
@@ -57,7 +58,6 @@ func captureDefaults(class, name, clusterID string) map[string]string {
 	if class != mongoClass {
 		config["snapshot.max.threads"] = "4"
 		config["ottla.exact.values"] = "true"
-		config["ottla.renamed.tables"] = "follow"
 	}
 	hash := crc32.ChecksumIEEE([]byte(clusterID + "/" + name))
 	switch class {
@@ -68,7 +68,6 @@ func captureDefaults(class, name, clusterID string) map[string]string {
 		config["publication.name"] = slot
 		config["publication.autocreate.mode"] = "filtered"
 		config["publish.via.partition.root"] = "true"
-		config["ottla.toast.stops.compaction"] = "true"
 		config["decimal.handling.mode"] = "precise"
 		config["interval.handling.mode"] = "string"
 		config["ottla.unknown.datatypes.as.text"] = "true"

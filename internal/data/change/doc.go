@@ -47,8 +47,8 @@ const (
 	// AutoRepairHeader accompanies the OldValuesHeader of a source that repairs by itself. Unless the row has the
 	// RepairHeader too, a column that it lacks was dropped, and not renamed to one that it has gained.
 	AutoRepairHeader = "__ottla.repair.auto"
-	// ReadingHeader marks a change that is streamed while its table is read for a new sink. If the sink lacks the row,
-	// a later record has all of its values or deletes it.
+	// ReadingHeader marks a change that is streamed while its table is read for a new sink, or whose large values its
+	// source could not read. If a sink lacks the row, a later record has all of its values or deletes it.
 	ReadingHeader = "__ottla.reading"
 )
 

@@ -67,6 +67,7 @@ func parseSettings(cfg connect.Config) (*settings, []connect.Problem) {
 		}
 	}
 	shared["snapshot.mode"] = cfg.String("snapshot.mode")
+	shared[cdc.RenamedTablesProperty] = "warn" // the reader cannot write a collection's changes under a former name
 	common, problems := cdc.Properties().Parse(shared)
 	check := func(property string, err error) { problems = append(problems, client.Problem(property, err)...) }
 	s.Settings, _ = cdc.NewSettings(common) // its problems concern properties that are not shared
