@@ -7,7 +7,7 @@ import (
 
 // The limits of the messages that a receiver holds, and of its wait for them.
 const (
-	maxAheadMessages = 8192
+	maxAheadMessages = 1 << 16
 	maxAheadBytes    = 16 << 20
 	maxAheadWait     = 500 * time.Millisecond
 )

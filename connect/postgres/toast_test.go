@@ -28,7 +28,7 @@ func TestLargeValues(t *testing.T) {
 func (d *database) startDocs() connecttest.Offsets {
 	d.config["ottla.repair.mode"] = "auto"
 	d.exec(`CREATE TABLE docs (id int, n int, a text, b text, tenant text DEFAULT 'it''s\', PRIMARY KEY (tenant, id));
-		ALTER TABLE docs ALTER a SET STORAGE EXTERNAL, ALTER b SET STORAGE EXTERNAL; CREATE TABLE other (id int PRIMARY KEY);
+		ALTER TABLE docs ALTER a SET STORAGE EXTERNAL, ALTER b SET STORAGE EXTERNAL; CREATE TABLE other (id int PRIMARY KEY, pad text);
 		CREATE FUNCTION big(text) RETURNS text LANGUAGE sql AS 'SELECT repeat($1, 3000)';
 		INSERT INTO docs VALUES (1, 0, big('a'), big('b'))`)
 	s := d.start(nil)
@@ -100,7 +100,8 @@ func exactLargeValues(d *database) {
 // The stream cannot read ahead as far as its query, so the xmin of a subtransaction proves nothing.
 func largeValuesFarBehind(d *database) {
 	offsets := d.startDocs()
-	fill := fmt.Sprintf("INSERT INTO other SELECT generate_series(1, %d); TRUNCATE other", 2*maxAheadMessages)
+	fill := fmt.Sprintf("INSERT INTO other SELECT generate_series(1, 24), repeat('x', %d); TRUNCATE other",
+		maxAheadBytes/16)
 	d.exec("UPDATE docs SET n = 1; " + fill)
 	s := d.start(offsets)
 	d.expectDocs(s, "u 1 1 a b")

@@ -29,7 +29,7 @@ func EarlierDefaults() []connect.EarlierDefault {
 				s, _ := NewSettings(cfg)
 				return s.HidesColumns()
 			},
-			Risk: "a topic can have the clear values of a masked or excluded column",
+			Risk: "keys can have the clear values of a hidden column, and SQL merges rows whose masked keys are equal",
 		},
 	}
 }

@@ -17,7 +17,9 @@ import (
 
 // SlotOf returns the replication slot that remains after a connector with this config is deleted, or "".
 func SlotOf(config map[string]string) string {
-	is := func(property, value string) bool { return strings.EqualFold(strings.TrimSpace(config[property]), value) }
+	is := func(property, value string) bool {
+		return strings.EqualFold(strings.TrimSpace(config[property]), value)
+	}
 	class := config["connector.class"]
 	// A class can be named without its package and its last word.
 	isPostgres := strings.TrimSuffix(class[strings.LastIndexByte(class, '.')+1:], "Connector") == "Postgres"
