@@ -22,8 +22,9 @@ const (
 	kindsHeader = "ottla.kinds"
 	// viewHeader marks the records of a view whose rows change.
 	viewHeader = "ottla.view"
-	// floatDigits is the number of decimal digits that survive a JSON converter's doubles.
-	floatDigits = 15
+	// quotientScale is the scale of a new column for a numeric without a fixed scale. It holds the results of avg and of
+	// most divisions, and leaves 18 digits before the decimal point.
+	quotientScale = 20
 )
 
 // recordKey returns the key of a record. A view with a single row, such as a total, has the key {}, which has no field
@@ -65,16 +66,14 @@ func restoreKinds(r *connect.SinkRecord) error {
 }
 
 // restoreKind converts one value. The kind "numeric:2" is a decimal with scale 2, and "numeric~0" is a numeric without
-// a fixed scale, which becomes a double.
+// a fixed scale.
 func restoreKind(value any, kind string) (any, error) {
 	whole, isInteger := reshape.Int64(value)
-	_, isFloat := value.(float64)
 	text, isText := value.(string)
-	scale, hasScale := strings.CutPrefix(kind, "numeric:")
 	switch {
-	case hasScale && (isInteger || isFloat):
-		return restoreDecimal(value, scale)
-	case isInteger && (kind == "double" || kind == "real" || strings.HasPrefix(kind, "numeric~")):
+	case strings.HasPrefix(kind, "numeric"):
+		return restoreNumeric(value, kind)
+	case isInteger && (kind == "double" || kind == "real"):
 		// An integer that a double would round stays an integer.
 		if int64(float64(whole)) == whole {
 			return float64(whole), nil
@@ -87,28 +86,34 @@ func restoreKind(value any, kind string) (any, error) {
 	return value, nil
 }
 
-func restoreDecimal(value any, scaleText string) (any, error) {
-	text := convert.ToString(value)
-	f, isFloat := value.(float64)
-	if isFloat {
-		text = strconv.FormatFloat(f, 'f', -1, 64)
+func restoreNumeric(value any, kind string) (any, error) {
+	var text string
+	switch v := value.(type) {
+	case float64: // the converter reads a number as a double only if that keeps its digits
+		text = strconv.FormatFloat(v, 'f', -1, 64)
+	case int64, connect.Decimal:
+		text = convert.ToString(v)
+	default:
+		return value, nil
 	}
 	d, err := connect.ParseDecimal(text)
 	if err != nil {
 		return nil, err
 	}
+	scaleText, isFixed := strings.CutPrefix(kind, "numeric:")
+	if !isFixed {
+		if wide, exact := d.Rescale(quotientScale); exact && wide.Unscaled.CmpAbs(rows.DecimalLimit(rows.MaxDecimalDigits)) < 0 {
+			return wide, nil
+		}
+		return d, nil
+	}
 	scale, err := strconv.ParseUint(scaleText, 10, 8)
 	if err != nil {
 		return nil, fmt.Errorf("invalid scale in the header %s: %w", kindsHeader, err)
 	}
-
-	// The converter has parsed a fraction as a double. More digits than a double guarantees may already be wrong, so
-	// the record is rejected.
-	significant := strings.Trim(d.Unscaled.String(), "-0")
 	d, exact := d.Rescale(int(scale))
-	if !exact || isFloat && len(significant) > floatDigits {
-		return nil, fmt.Errorf("the converter may have rounded a numeric with more than %d digits; "+
-			"cast it to text in the query", floatDigits)
+	if !exact {
+		return nil, fmt.Errorf("the number has more than the %d decimal places of its type", scale)
 	}
 	return d, nil
 }

@@ -111,6 +111,8 @@ func schemaProperties() connect.ConfigDef {
 			Check:   connect.AtLeast(0),
 			Doc:     "The size of the largest table that the sink rewrites to turn a `long` column into a `double`.",
 		},
+		badrecord.InexactValues("", "Whether to reject or round a number without a schema that has more digits than "+
+			"its `double` column."),
 		flag(forceOptionalProperty, "Make all new columns optional."),
 		flag(ignoreCaseProperty, "Match fields with columns regardless of case."),
 		badrecord.StandIns(""),
@@ -122,6 +124,21 @@ func schemaProperties() connect.ConfigDef {
 				"no column, or to leave that value out, as Apache's sink does. With or without it, `ignore` also " +
 				"accepts null for an empty array or object that has no column.",
 		},
+	}
+}
+
+// earlierRounding keeps a sink running whose JSON converter has read long numbers as doubles.
+func earlierRounding() connect.EarlierDefault {
+	return connect.EarlierDefault{
+		Version:  1,
+		Property: badrecord.InexactProperty,
+		Value:    "accept",
+		Applies: func(cfg connect.Config) bool {
+			class := cfg.Original()["value.converter"]
+			hasSchemas := cfg.Original()["value.converter.schemas.enable"] != "false"
+			return class == "" || strings.Contains(class, "JsonConverter") && !hasSchemas
+		},
+		Risk: "a JSON number with more than 15 digits may be rounded",
 	}
 }
 
@@ -266,6 +283,7 @@ func newSchemaRules(cfg connect.Config) rows.Rules {
 		IgnoreCase:    cfg.Bool(ignoreCaseProperty),
 		IgnoreUnknown: !evolve && ignore,
 		IgnoreEmpty:   ignore,
+		RoundUntyped:  badrecord.AcceptsInexact(cfg),
 		WideAsText:    cfg.String(nameFormatProperty) != "",
 
 		AcceptStandIns: badrecord.AcceptsStandIns(cfg),

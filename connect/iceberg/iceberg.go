@@ -45,7 +45,7 @@ func Plugins() connect.Plugins {
 		CreateTables:    createTables,
 		Tasks:           tasks,
 		PluginDefaults:  connect.KeepNulls(),
-		EarlierDefaults: []connect.EarlierDefault{earlierTombstones(), badrecord.EarlierStandIns()},
+		EarlierDefaults: []connect.EarlierDefault{earlierTombstones(), earlierRounding(), badrecord.EarlierStandIns()},
 		// Records of aborted transactions must not become rows.
 		ConsumerDefaults: map[string]string{"isolation.level": "read_committed"},
 		Sink: func(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {

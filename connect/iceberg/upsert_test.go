@@ -421,15 +421,15 @@ func TestViewColumnsGetTheirKinds(t *testing.T) {
 	f := newFeed(t)
 	records := f.json(
 		`{"c":"ann"} => {"c":"ann","sum":320,"price":2,"at":"2026-01-01T00:00:00Z"}`,
-		`{"c":"ann"} => {"c":"ann","sum":30.5,"price":2.5,"at":"1970-01-01T00:00:00.5Z"}`,
+		`{"c":"ann"} => {"c":"ann","sum":0.33333333333333333333,"price":12345678901234567.5,"at":"1970-01-01T00:00:00.5Z"}`,
 	)
 	for _, record := range records {
 		kinds := f.parse(`{"sum":"numeric~0","price":"numeric:2","at":"timestamp"}`)
 		record.Headers = []connect.Header{{Name: kindsHeader, Value: kinds}}
 	}
 	r.openUpserts().write(records...)
-	r.wantColumns("c string, sum double, price decimal(38, 2), at timestamptz")
-	r.wantLive("db.t", "[ann 30.5 250 500000]")
+	r.wantColumns("c string, sum decimal(38, 20), price decimal(38, 2), at timestamptz")
+	r.wantLive("db.t", "[ann 33333333333333333333 1234567890123456750 500000]")
 }
 
 func TestLostRecordsAreNoticed(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/iceberg"
@@ -184,6 +185,9 @@ type FractionError struct {
 // suggestDouble wraps mismatch in a FractionError if a double column would resolve it.
 func (c *Column) suggestDouble(mismatch error, schema *connect.Schema, value any) error {
 	f, isFloat := value.(float64)
+	if d, isDecimal := value.(connect.Decimal); isDecimal {
+		f, isFloat = c.rules.asDouble(d)
+	}
 	isFinite := isFloat && !math.IsNaN(f) && !math.IsInf(f, 0)
 	// Only a long can be the sink's guess for a schemaless JSON number. Any other integer column, and any field with a
 	// schema, has a declared type.
@@ -209,6 +213,11 @@ func (c *Column) appendFloat(row datafile.Row, schema *connect.Schema, value any
 	if c.field.Type.Kind == iceberg.Float {
 		bits = 32
 	}
+	if d, isDecimal := value.(connect.Decimal); isDecimal && schema == nil {
+		if f, isDouble := c.rules.asDouble(d); isDouble {
+			value = f
+		}
+	}
 	f, exact := binaryFloat(value, bits)
 	if !exact {
 		var err error
@@ -220,6 +229,25 @@ func (c *Column) appendFloat(row datafile.Row, schema *connect.Schema, value any
 		return row.AppendFloat(float32(f)), nil
 	}
 	return row.AppendDouble(f), nil
+}
+
+// asDouble returns the double that a decimal without a schema stands for, if any. C and other languages print a double
+// with 17 digits, as in 0.10000000000000001, and a JSON converter reads such a number as a decimal to keep its digits.
+func (r Rules) asDouble(d connect.Decimal) (f float64, isDouble bool) {
+	const fractionDigits = 16
+	f, err := strconv.ParseFloat(d.String(), 64)
+	if err != nil {
+		return 0, false
+	}
+	// The converter reads a double's shortest form as a double, so such a decimal has come from a declared type.
+	return f, !printsAs(f, -1, 64, d) && (r.RoundUntyped || printsAs(f, fractionDigits, 64, d))
+}
+
+// printsAs reports whether a finite number has the value d when it is printed with a precision of strconv.FormatFloat.
+func printsAs(f float64, precision, bits int, d connect.Decimal) bool {
+	printed, _ := connect.ParseDecimal(strconv.FormatFloat(f, 'e', precision, bits))
+	printed, exact := printed.Rescale(d.Scale)
+	return exact && printed.Unscaled.Cmp(d.Unscaled) == 0
 }
 
 // binaryFloat converts a value to a floating-point number of 32 or 64 bits, and reports whether the result is exact.
@@ -256,9 +284,12 @@ func (c *Column) nearestFloat(schema *connect.Schema, value any, bits int) (floa
 	if err != nil {
 		return 0, c.mismatch(schema, value, outOfRange)
 	}
-	printed, _ := connect.ParseDecimal(strconv.FormatFloat(f, 'e', -1, bits)) // f is finite
-	printed, exact := printed.Rescale(d.Scale)
-	if !exact || printed.Unscaled.Cmp(d.Unscaled) != 0 {
+	_, isDecimal := value.(connect.Decimal)
+	switch {
+	case printsAs(f, -1, bits, d):
+	case isDecimal && schema == nil && bits == 64:
+		return 0, c.mismatch(schema, value, wouldRound+"; create a decimal column, or set "+badrecord.AcceptInexact)
+	default:
 		return 0, c.mismatch(schema, value, wouldRound)
 	}
 	return f, nil

@@ -19,7 +19,8 @@ import (
 // so it gets its column from a later record.
 
 const (
-	maxDecimalDigits = 38
+	// MaxDecimalDigits is the highest precision of a decimal in Iceberg.
+	MaxDecimalDigits = 38
 	// MaxFields stops objects whose names are data, such as IDs, from adding columns without end.
 	MaxFields = 10_000
 	// MaxDepth keeps the levels of a Parquet column within the byte that parquet-go has for them.
@@ -50,6 +51,7 @@ type Rules struct {
 	Aliases       map[int][]string // other names of columns, by field ID
 
 	AcceptStandIns bool // a column that cannot hold an exact value gets its stand-in
+	RoundUntyped   bool // a long number without a schema counts as the nearest double
 }
 
 type mappedField struct {
@@ -142,7 +144,7 @@ func (r Rules) Declared(s *connect.Schema) (_ iceberg.Type, ok bool) {
 		scale, _ := strconv.Atoi(s.Parameter("scale")) // the converter has checked it
 		precision, _ := strconv.Atoi(s.Parameter("connect.decimal.precision"))
 		// A negative scale adds digits before the decimal point.
-		if r.WideAsText && precision-min(scale, 0) > maxDecimalDigits {
+		if r.WideAsText && precision-min(scale, 0) > MaxDecimalDigits {
 			return iceberg.Type{Kind: iceberg.String}, true
 		}
 		return decimalType(scale), true
@@ -152,10 +154,10 @@ func (r Rules) Declared(s *connect.Schema) (_ iceberg.Type, ok bool) {
 
 // decimalType always uses the highest precision, because a Connect decimal need not declare its precision.
 func decimalType(scale int) iceberg.Type {
-	if scale > maxDecimalDigits {
+	if scale > MaxDecimalDigits {
 		return iceberg.Type{Kind: iceberg.String}
 	}
-	return iceberg.Type{Kind: iceberg.Decimal, Precision: maxDecimalDigits, Scale: max(scale, 0)}
+	return iceberg.Type{Kind: iceberg.Decimal, Precision: MaxDecimalDigits, Scale: max(scale, 0)}
 }
 
 // primitiveKind returns the column type for a primitive schema. Debezium's nanosecond types remain numbers, because
@@ -212,6 +214,9 @@ func (r Rules) infer(value any) (_ iceberg.Type, ok bool) {
 	case time.Time:
 		return iceberg.Type{Kind: iceberg.TimestampTz}, true
 	case connect.Decimal:
+		if _, isDouble := r.asDouble(v); isDouble {
+			return iceberg.Type{Kind: iceberg.Double}, true
+		}
 		return decimalType(v.Scale), true
 	case *connect.Struct:
 		return r.Declared(v.Schema)
