@@ -58,6 +58,8 @@ func extractNewDocumentState() plugin {
 		Doc:     documentDoc,
 		Config:  def,
 		New:     newDocumentUnwrapper,
+
+		EarlierDefaults: earlierDefaults(),
 	}
 }
 

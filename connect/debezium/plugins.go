@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/change"
 )
 
 type plugin = connect.Plugin[connect.Transform]
@@ -32,7 +33,10 @@ func Plugins() connect.Plugins {
 
 // envelope returns the value of a change event, or nil for any other record, such as a heartbeat.
 func envelope(r *connect.Record) *connect.Struct {
-	if r.ValueSchema == nil || !strings.HasSuffix(r.ValueSchema.Name, ".Envelope") {
+	schema := r.ValueSchema
+	// Debezium's transforms pass a value whose schema has no name.
+	if schema == nil || schema.Name == "" ||
+		!change.IsEnvelopeSchema(schema.Name, func(field string) bool { return schema.Index(field) >= 0 }) {
 		return nil
 	}
 	v, _ := r.Value.(*connect.Struct)

@@ -13,8 +13,10 @@ import (
 )
 
 const unwrapDoc = `Replaces a change event with the row after the change, so that sinks see plain rows.
-Truncate events are dropped, so a target keeps the truncated rows.
 Records that are not change events, such as heartbeats, pass unchanged. In a sink, the converter must supply schemas.
+
+Unlike in Debezium, a sink that keeps a copy of the table still gets truncate events. In a source, a truncation becomes
+a delete of each key, through a [repair](../capture.md#repair-a-table).
 
 | ` + "`delete.tombstone.handling.mode`" + ` | a delete event | its tombstone |
 |---|---|---|
@@ -36,6 +38,14 @@ func extractNewRecordState() plugin {
 				Default: "tombstone",
 				Values:  []string{"tombstone", "delete-to-tombstone", "drop", "rewrite", "rewrite-with-tombstone"},
 				Doc:     "What becomes of delete events and tombstones.",
+			},
+			{
+				Name:    dropTruncations,
+				Type:    connect.PropertyBoolean,
+				Default: "false",
+				Doc: "Whether a sink gets no truncate events, and so keeps the truncated rows. " +
+					"If this is not set, it gets them unless deletes are dropped.",
+				UnsetDiffers: true,
 			},
 			{Name: "add.fields", Type: connect.PropertyList, Doc: list + "to the row."},
 			{Name: "add.fields.prefix", Default: "__", Doc: "The prefix of added fields."},
@@ -82,7 +92,8 @@ func extractNewRecordState() plugin {
 				Doc:     "An option of older Debezium versions: whether to add the operation as the header `__debezium-operation`.",
 			},
 		},
-		New: newUnwrapper,
+		New:             newUnwrapper,
+		EarlierDefaults: earlierDefaults(),
 	}
 }
 
@@ -163,6 +174,7 @@ func (l located) value(event *connect.Struct) any {
 type unwrapper struct {
 	deletes         string // tombstone, delete-to-tombstone, drop or rewrite
 	keepTombstones  bool
+	keepTruncations bool
 	defaults        bool
 	fields, headers []reference
 	routeBy         string
@@ -198,6 +210,8 @@ func newUnwrapper(env connect.Env) (connect.Transform, error) {
 		t.deletes = strings.Replace(cfg.String("delete.handling.mode"), "none", "tombstone", 1)
 		t.keepTombstones = !cfg.Bool("drop.tombstones")
 	}
+	t.keepTruncations = !cfg.Bool(dropTruncations) &&
+		(cfg.IsSet(dropTruncations) || t.deletes != "drop" || t.keepTombstones)
 	t.defaults = cfg.Bool(replaceNull)
 	var fieldsErr, headersErr error
 	t.fields, fieldsErr = parseReferences(cfg.String("add.fields.prefix"), cfg.List("add.fields"))

@@ -27,3 +27,6 @@ func (s *sink) NeedsAllRows(ctx context.Context, topic string) (bool, error) {
 	}
 	return true, nil
 }
+
+// TakesTruncations reports whether the worker passes truncate events on although a transform has unwrapped the rows.
+func (s *sink) TakesTruncations(string) bool { return s.upserts != nil }

@@ -197,9 +197,9 @@ func ReadEnvelope[V, C any](values Values[V, C], f *Fields[V]) (Event, error) {
 }
 
 // IsEnvelopeSchema recognizes an envelope by its schema, as Debezium's own sink does. has reports whether the
-// schema has a field.
+// schema has a field. In Protobuf, the name lacks its package.
 func IsEnvelopeSchema(name string, has func(field string) bool) bool {
-	return strings.HasSuffix(name, ".Envelope") || (name == "" && has("op") && has("after"))
+	return strings.HasSuffix(name, ".Envelope") || ((name == "" || name == "Envelope") && has("op") && has("after"))
 }
 
 // IsRowSchema reports whether the schemas of a record's key and value have the names of a captured table's row.

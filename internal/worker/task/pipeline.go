@@ -36,6 +36,9 @@ type pipeline struct {
 
 	plainKey, plainValue, plainHeader takesPlain
 
+	// takesTruncations is that of a running sink. It is nil in a verification, which needs every truncate event.
+	takesTruncations func(topic string) (bool, error)
+
 	normalizer connect.Normalizer
 	rawHeaders []connect.RawHeader // reused by decode
 }
@@ -99,8 +102,11 @@ func (p *pipeline) transform(r *connect.Record, from *connect.Origin) (keep bool
 				Err:   fmt.Errorf("transform %s: %w", s.Alias, err),
 			}
 		} else if !keep {
-			p.cfg.Meter.filtered.Add(1)
-			return false, nil
+			keep, failure := p.keepTruncation(r, from, i)
+			if !keep && failure == nil {
+				p.cfg.Meter.filtered.Add(1)
+			}
+			return keep, failure
 		}
 	}
 	return true, nil

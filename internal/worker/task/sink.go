@@ -201,6 +201,7 @@ func (s *sink) openSink(ctx context.Context) (err error) {
 	if _, ok := s.sink.(connect.TableSink); ok { // a verification and the progress of a copy wait for its offsets
 		s.CommitInterval = min(s.CommitInterval, committingInterval)
 	}
+	s.pipeline.takesTruncations = s.takesTruncations
 	s.Started()
 	return nil
 }
