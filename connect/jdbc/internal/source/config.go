@@ -17,6 +17,38 @@ import (
 // sorting a large table.
 const timeout = 15 * time.Minute
 
+const omitProperty = "ottla.omit.unknown.types"
+
+// earlierDefaults returns the settings with which a source of an earlier release goes on as before.
+func earlierDefaults() []connect.EarlierDefault {
+	applies := func(test func(*settings) bool) func(connect.Config) bool {
+		return func(cfg connect.Config) bool {
+			s, _ := parse(cfg)
+			return s.target != nil && test(s)
+		}
+	}
+	return []connect.EarlierDefault{
+		{
+			Version:  1,
+			Property: omitProperty,
+			Value:    "true",
+			Applies:  applies(func(s *settings) bool { return s.target.Dialect == database.Postgres }),
+			Risk:     "the records lack columns such as arrays and intervals",
+		},
+		{
+			Version:  1,
+			Property: "validate.non.null",
+			Value:    "false",
+			// In SQLite, the setting would also end the check of timestamps.
+			Applies: applies(func(s *settings) bool {
+				return s.query != "" && (s.timestamped && s.target.Dialect != database.SQLite ||
+					s.incrementing && !s.timestamped)
+			}),
+			Risk: "rows with a null ID or timestamp are never read",
+		},
+	}
+}
+
 func properties() connect.ConfigDef {
 	return slices.Concat(database.ConfluentProperties(), tableProperties(), modeProperties(), recordProperties())
 }
@@ -135,14 +167,15 @@ func modeProperties() connect.ConfigDef {
 			Type:    connect.PropertyBoolean,
 			Default: "true",
 			Group:   group,
-			Doc: "Whether those columns must be NOT NULL, and in SQLite have valid timestamps. " +
-				"If false, other rows are left out.",
+			Doc: "Whether those columns must be NOT NULL, have no null in a query's result, and in SQLite have " +
+				"valid timestamps. If false, other rows are left out.",
 		},
 		{
 			Name:  "timestamp.initial",
 			Type:  connect.PropertyLong,
 			Group: group,
-			Doc:   "Where to start without an offset, in milliseconds since 1970; -1 is the current time. The default is 0.",
+			Doc: "Where to start without an offset, in milliseconds since 1970; -1 is the current time. " +
+				"By default, all rows are read.",
 		},
 		{
 			Name:    "timestamp.delay.interval.ms",
@@ -150,7 +183,7 @@ func modeProperties() connect.ConfigDef {
 			Default: "0",
 			Check:   connect.AtLeast(0),
 			Group:   group,
-			Doc:     "How old a timestamp must be before its row is read. Set it above the duration of the longest transaction.",
+			Doc:     "How old a timestamp must be before its row is read.",
 		},
 		{
 			Name:    "poll.interval.ms",
@@ -187,6 +220,13 @@ func recordProperties() connect.ConfigDef {
 			Name:  "topic.prefix",
 			Group: group,
 			Doc:   "The text before the table's name in the topic. With `query`, the whole name of the topic.",
+		},
+		{
+			Name:    omitProperty,
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Group:   group,
+			Doc:     "Whether PostgreSQL's arrays and other unknown types are left out, as by Confluent's source.",
 		},
 		{
 			Name:   "numeric.mapping",

@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
@@ -18,8 +20,20 @@ type table struct {
 	id        database.TableID // zero for the query
 	partition connect.SourcePartition
 	cursor    cursor
+	window    window
 	layout    *layout // nil before the first poll
-	untimed   int64   // the rows without a valid timestamp that errors.tolerance has let the task skip
+
+	now              time.Time // by the database's clock, at the start of the poll; zero without timestamps
+	polled, lastRead time.Time // when the current poll and the last poll with rows began
+
+	writers, bystanders horizon         // in PostgreSQL: of the table's writers, and of all transactions
+	uncommitted         uncommittedPage // in MySQL
+	waits               bool            // the window is full
+	blindness           string          // the warning that open transactions cannot be found
+
+	// untimed and nulls count the rows without a valid cursor that errors.tolerance has let the task skip.
+	untimed, nulls int64
+	nullsChecked   time.Time
 }
 
 // layout is what follows from a table's columns. It is kept while they stay the same, because
@@ -35,6 +49,8 @@ type layout struct {
 	// storedTime is the SQL for the timestamp as it is stored, which in SQLite may be any value.
 	storedTime string
 	localTime  bool // a timestamp column has no zone
+	// nullable has the SQL for the parts of a query's cursor that may be null.
+	nullable []string
 }
 
 // column is a column that the records contain.
@@ -48,6 +64,8 @@ type row struct {
 	value  *connect.Struct
 	cursor cursor
 	err    error // why there is no value
+
+	hasExact bool // a field of value is an exactvalue.Value
 }
 
 func (t *table) label() string {
@@ -94,8 +112,8 @@ func (t *table) describe(ctx context.Context, conn *database.Conn) error {
 		schema, decode := t.fieldType(f)
 		if schema == nil {
 			l.warnings = append(l.warnings, fmt.Sprintf(
-				"column %q of %s is omitted, because its type %s is not supported; cast it to text in a view or in query",
-				f.Name, t.label(), f.Type))
+				"column %q of %s is omitted, because it has the type %s; to read it as text, remove %s",
+				f.Name, t.label(), f.Type, omitProperty))
 			continue
 		}
 		if l.schema.Index(f.Name) >= 0 {
@@ -106,7 +124,7 @@ func (t *table) describe(ctx context.Context, conn *database.Conn) error {
 		l.columns = append(l.columns, column{i, decode})
 	}
 	if t.incrementing {
-		if l.idColumn, err = t.incrementingColumn(fields, described); err != nil {
+		if err := t.findID(l, fields, described); err != nil {
 			return err
 		}
 	}
@@ -132,7 +150,11 @@ func findField(fields []database.Field, name, property string) (database.Field, 
 	return fields[i], nil
 }
 
-func (t *table) checkNotNull(nullable bool, names ...string) error {
+// checkNotNull handles a part of the cursor. The columns of a query often only seem nullable, so its rows are checked.
+func (t *table) checkNotNull(l *layout, sql string, nullable bool, names ...string) error {
+	if nullable && t.query != "" {
+		l.nullable = append(l.nullable, sql)
+	}
 	if nullable && t.query == "" && t.Bool("validate.non.null") {
 		return fmt.Errorf(
 			"the column %s can be null, and such a row would never be read; make it NOT NULL, or set validate.non.null=false",
@@ -141,23 +163,25 @@ func (t *table) checkNotNull(nullable bool, names ...string) error {
 	return nil
 }
 
-func (t *table) incrementingColumn(fields []database.Field, described *database.Table) (string, error) {
+// findID adds the incrementing column to a layout.
+func (t *table) findID(l *layout, fields []database.Field, described *database.Table) error {
 	names := t.columnsFor(t.id, t.incrementingBy, "incrementing.column.name")
 	i := slices.IndexFunc(described.Columns, func(c database.Column) bool { return c.AutoIncrement })
 	if len(names) == 0 && i >= 0 {
 		names = []string{described.Columns[i].Name}
 	}
 	if len(names) != 1 {
-		return "", errors.New("it has no auto-increment column; name one column in incrementing.column.name")
+		return errors.New("it has no auto-increment column; name one column in incrementing.column.name")
 	}
 	f, err := findField(fields, names[0], "incrementing.column.name")
 	if err != nil {
-		return "", err
+		return err
 	}
 	if t.integerType(f) == 0 && (f.Type != "numeric" && f.Type != "decimal" || f.Scale > 0) && f.Type != "" {
-		return "", fmt.Errorf("the incrementing column %q has the type %s; it must be an integer", f.Name, f.Type)
+		return fmt.Errorf("the incrementing column %q has the type %s; it must be an integer", f.Name, f.Type)
 	}
-	return "q." + t.target.Dialect.Quote(f.Name), t.checkNotNull(f.Nullable, f.Name)
+	l.idColumn = "q." + t.target.Dialect.Quote(f.Name)
+	return t.checkNotNull(l, l.idColumn, f.Nullable, f.Name)
 }
 
 // findTimestamp adds the timestamp columns to a layout.
@@ -192,10 +216,10 @@ func (t *table) findTimestamp(l *layout, fields []database.Field) error {
 			"CASE typeof(%[1]s) WHEN 'integer' THEN %[1]s ELSE CAST(round(unixepoch(%[1]s, 'subsec') * 1000) AS INTEGER) END",
 			l.storedTime)
 	}
-	return t.checkNotNull(nullable, names...)
+	return t.checkNotNull(l, l.storedTime, nullable, names...)
 }
 
-// decode converts a row of the result of nextQuery. It fails only if the row has no valid cursor.
+// decode converts a row of the result of a poll. It fails only if the row has no valid cursor.
 func (t *table) decode(values []any) (r row, err error) {
 	l := t.layout
 	extra := values[min(len(values), len(l.fields)):]
@@ -214,7 +238,10 @@ func (t *table) decode(values []any) (r row, err error) {
 				return r, nil
 			}
 		}
-		if f := l.schema.Fields[i]; fields[i] == nil && !f.Schema.Optional { // from an outer join or a zero date
+		_, isExact := fields[i].(exactvalue.Value)
+		r.hasExact = r.hasExact || isExact
+		// The null is from an outer join, a zero date or NaN.
+		if f := l.schema.Fields[i]; exactvalue.StandIn(fields[i]) == nil && !f.Schema.Optional {
 			l.schema = l.schema.Clone()
 			l.schema.Fields[i].Schema = f.Schema.AsOptional()
 		}

@@ -11,7 +11,7 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// cursor is the offset of a table: every row up to it has been emitted.
+// cursor is the place of a row in the order in which a table is read.
 type cursor struct {
 	hasID, hasTime bool
 	id             int64
@@ -23,10 +23,31 @@ type storedOffset struct {
 	Incrementing *int64 `json:"incrementing,omitempty"`
 	Nanos        *int64 `json:"timestamp_nanos,omitempty"` // within the second, including the milliseconds
 	Timestamp    *int64 `json:"timestamp,omitempty"`       // in milliseconds since 1970
+
+	// Recent has the groups of the window, and Floor its floor as JSON. Both are empty if the window has no groups.
+	Recent string `json:"ottla_recent,omitempty"`
+	Floor  string `json:"ottla_floor,omitempty"`
 }
 
-func (c cursor) MarshalJSON() ([]byte, error) {
-	var o storedOffset
+// offset is the position of a table: the greatest cursor that has been read, and the window that ends with it.
+type offset struct {
+	cursor cursor
+	window window
+}
+
+func (o offset) MarshalJSON() ([]byte, error) {
+	stored := o.cursor.stored()
+	if o.window.rows > 0 {
+		floor, _ := o.window.floor.MarshalJSON() // it has only numbers
+		stored.Floor = string(floor)
+		stored.Recent = o.window.encode()
+	}
+	return json.Marshal(stored)
+}
+
+func (c cursor) MarshalJSON() ([]byte, error) { return json.Marshal(c.stored()) }
+
+func (c cursor) stored() (o storedOffset) {
 	if c.hasID {
 		o.Incrementing = &c.id
 	}
@@ -34,7 +55,22 @@ func (c cursor) MarshalJSON() ([]byte, error) {
 		o.Timestamp = new(c.time.UnixMilli())
 		o.Nanos = new(int64(c.time.Nanosecond()))
 	}
-	return json.Marshal(o)
+	return o
+}
+
+// windowOf returns the window of an offset. The window is empty if it does not end with the offset's cursor, because a
+// user has then set the offset or changed the mode.
+func (s *settings) windowOf(o storedOffset) window {
+	w := window{floor: o.cursor()}
+	var floor storedOffset
+	groups, err := decodeGroups(o.Recent)
+	if err != nil || len(groups) == 0 || json.Unmarshal([]byte(o.Floor), &floor) != nil ||
+		s.cursorAt(groups[len(groups)-1].mark) != o.cursor() {
+		return w
+	}
+	w.floor = floor.cursor()
+	w.reset(groups, nil)
+	return w
 }
 
 func (o storedOffset) cursor() (c cursor) {
@@ -79,6 +115,7 @@ func (t *table) loadOffset(ctx context.Context, task connect.SourceTask) error {
 		} else if found {
 			t.partition = p
 			t.cursor = o.cursor()
+			t.window = t.windowOf(o)
 			break
 		}
 	}

@@ -31,29 +31,24 @@ func (c *conditions) add(sql string) { c.parts = append(c.parts, sql) }
 
 func (c *conditions) sql() string { return " WHERE " + strings.Join(c.parts, " AND ") }
 
-// nextQuery returns the query for the rows after the cursor, or "" if there are none. Its columns
+func (t *table) suffix() string { return "\n" + t.String("query.suffix") }
+
+// bulkQuery returns the query for all rows.
+func (t *table) bulkQuery() string {
+	if t.query != "" {
+		return t.query + t.suffix()
+	}
+	return "SELECT * FROM " + t.from() + t.suffix()
+}
+
+// queryAfter returns the query for the rows between a cursor and a time, or "" if there are none. Its columns
 // are the table's, then the parts of the cursor.
-func (t *table) nextQuery(
-	ctx context.Context, conn *database.Conn, task connect.SourceTask, now time.Time,
+func (t *table) queryAfter(
+	ctx context.Context, conn *database.Conn, from cursor, end time.Time,
 ) (sql string, args []any, err error) {
-	l := t.layout
-	suffix := "\n" + t.String("query.suffix")
-	switch {
-	case !t.incrementing && !t.timestamped && t.query != "":
-		return t.query + suffix, nil, nil
-	case !t.incrementing && !t.timestamped:
-		return "SELECT * FROM " + t.from() + suffix, nil, nil
-	}
-	where := &conditions{dialect: conn.Dialect}
-	order := strings.Join(l.order(), ", ")
-	if t.timestamped {
-		end, err := t.end(ctx, task, now)
-		if err != nil {
-			return "", nil, err
-		}
-		where.add(l.timeColumn + " < " + where.bind(t.bound(end)))
-	}
-	t.afterCursor(where)
+	suffix := t.suffix()
+	where := t.after(from, end)
+	order := strings.Join(t.layout.order(), ", ")
 	if hasLimit(suffix) { // it could separate rows with equal cursors, so it only chooses the last cursor
 		var last cursor
 		err := conn.Query(ctx, "SELECT "+order+" FROM "+t.from()+where.sql()+" ORDER BY "+order+suffix,
@@ -70,9 +65,37 @@ func (t *table) nextQuery(
 	return "SELECT q.*, " + order + " FROM " + t.from() + where.sql() + " ORDER BY " + order + suffix, where.args, nil
 }
 
-func (t *table) afterCursor(where *conditions) {
+// selectGroups returns the first groups that meet some conditions, or with descending the last.
+func (t *table) selectGroups(
+	ctx context.Context, conn *database.Conn, where *conditions, descending bool, limit int,
+) (groups []group, err error) {
+	parts := t.layout.order()
+	columns := strings.Join(parts, ", ")
+	order := columns
+	if descending {
+		order = strings.Join(parts, " DESC, ") + " DESC"
+	}
+	sql := fmt.Sprintf("SELECT %s, count(*) FROM %s%s GROUP BY %[1]s ORDER BY %[4]s LIMIT %d",
+		columns, t.from(), where.sql(), order, limit)
+	err = conn.Query(ctx, sql, where.args, func(values []any) error {
+		c, err := t.decodeCursor(values)
+		if err != nil {
+			return err
+		}
+		rows, err := toInt(values[len(parts)], 64)
+		groups = append(groups, group{mark: c.mark(), rows: rows})
+		return err
+	})
+	return groups, err
+}
+
+// after selects the rows after a cursor. Unless end is zero, their timestamps must be before it.
+func (t *table) after(c cursor, end time.Time) *conditions {
 	l := t.layout
-	c := t.cursor
+	where := &conditions{dialect: t.target.Dialect}
+	if !end.IsZero() {
+		where.add(l.timeColumn + " < " + where.bind(t.bound(end)))
+	}
 	switch {
 	case !t.incrementing:
 		where.add(l.timeColumn + " > " + where.bind(t.bound(c.time)))
@@ -88,6 +111,7 @@ func (t *table) afterCursor(where *conditions) {
 				where.bind(c.id) + ")")
 		}
 	}
+	return where
 }
 
 func hasLimit(suffix string) bool {
@@ -141,15 +165,25 @@ func (s *settings) clock(ctx context.Context, conn *database.Conn) (now time.Tim
 
 // end returns the timestamp before which rows are read, and sets the cursor if there is none. It is
 // a whole second by the database's clock, so that a column without fractions cannot receive an
-// earlier value later.
+// earlier value later. It is zero if the mode has no timestamps.
 func (t *table) end(ctx context.Context, task connect.SourceTask, now time.Time) (end time.Time, err error) {
-	if initial := t.Int("timestamp.initial"); !t.cursor.hasTime && initial == -1 {
+	switch initial := t.Int("timestamp.initial"); {
+	case !t.timestamped:
+		return time.Time{}, nil
+	case t.cursor.hasTime:
+	case initial == -1:
 		// It is stored at once, or else a restart would skip the rows in between.
 		t.cursor = cursor{hasTime: true, time: t.settled(now).Add(-time.Millisecond)}
 		task.Advance(connect.Position{Partition: t.partition, Offset: t.cursor})
 		err = task.Commit(ctx)
-	} else if !t.cursor.hasTime {
+	case t.IsSet("timestamp.initial"):
 		t.cursor = cursor{hasTime: true, time: time.UnixMilli(initial).UTC()}
+	default:
+		const firstYear = 1000 // of MySQL's DATETIME
+		t.cursor = cursor{hasTime: true, time: time.Date(firstYear, time.January, 1, 0, 0, 0, 0, time.UTC)}
+	}
+	if t.window.rows == 0 {
+		t.window.floor = t.cursor
 	}
 	return t.settled(now.Add(-t.Millis("timestamp.delay.interval.ms"))), err
 }

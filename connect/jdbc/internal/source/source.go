@@ -1,7 +1,7 @@
 // Package source polls database tables or a query, with the properties, records and offsets of
 // Confluent's JDBC source. Each poll of a table is one read-only transaction: it derives a layout
-// from the table's current columns, then streams the rows after the table's cursor. A task reads
-// its tables in turn, on one connection and one goroutine.
+// from the table's current columns, then streams the rows after the table's cursor, and the rows that have committed
+// late (see window.go). A task reads its tables in turn, on one goroutine.
 //
 // To run the main tests of this package:
 //
@@ -30,8 +30,10 @@ func Connector() connect.Connector {
 		Config: properties(), Source: run, Connects: true,
 		Validate: validate, Tasks: tasks, CheckOffset: checkOffset,
 		PluginDefaults:  cdc.PluginDefaults(),
-		EarlierDefaults: database.EarlierDefaults("connection."),
+		EarlierDefaults: append(database.EarlierDefaults("connection."), earlierDefaults()...),
 		TasksInterval:   func(cfg connect.Config) time.Duration { return cfg.Millis("table.poll.interval.ms") },
+		// A record has no key, so a consumer cannot recognize its repetition.
+		PrefersTransactions: true,
 		// A timestamp alone does not identify a row.
 		ExactlyOnce: func(cfg connect.Config) bool { return strings.HasSuffix(cfg.String("mode"), "incrementing") },
 	}
@@ -43,6 +45,7 @@ type poller struct {
 	env    connect.Env
 	task   connect.SourceTask
 	conn   *database.Conn // nil after a failure
+	second *database.Conn // reads MySQL's uncommitted rows; nil until it is needed
 	tables []*table
 	notes  []string // the warnings of the assignment
 
@@ -99,9 +102,14 @@ func (p *poller) assignment(ctx context.Context) (a assignment, err error) {
 }
 
 func (p *poller) close() {
-	if p.conn != nil {
-		p.conn.Close()
-		p.conn = nil
+	closeConn(&p.conn)
+	closeConn(&p.second)
+}
+
+func closeConn(conn **database.Conn) {
+	if *conn != nil {
+		(*conn).Close()
+		*conn = nil
 	}
 }
 
@@ -114,9 +122,10 @@ func (p *poller) round(ctx context.Context) error {
 			return errors.Join(append(errs, err)...)
 		}
 		connect.Connected(p.task)
+		t.polled = time.Now()
 		err := p.poll(ctx, t)
 		if err == nil {
-			err = p.checkTimestamps(ctx, t)
+			err = p.checkUnreadRows(ctx, t)
 		}
 		if err == nil {
 			err = p.conn.Exec(ctx, "COMMIT")
@@ -128,6 +137,9 @@ func (p *poller) round(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+		if errors.Is(err, errWindowFull) {
+			continue
+		}
 		errs = append(errs, fmt.Errorf("%s: %w", t.label(), err))
 		if _, fatal := errors.AsType[emitError](err); fatal {
 			break
@@ -136,17 +148,22 @@ func (p *poller) round(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// begin starts a transaction, on a new connection if the server has closed the idle one.
-func (p *poller) begin(ctx context.Context) (err error) {
+// begin starts the transaction of a poll.
+func (p *poller) begin(ctx context.Context) error {
 	isolation := strings.ReplaceAll(strings.TrimPrefix(p.String("transaction.isolation.mode"), "DEFAULT"), "_", " ")
-	if p.conn != nil && p.conn.BeginRead(ctx, isolation) == nil {
+	return p.beginOn(ctx, &p.conn, isolation)
+}
+
+// beginOn starts a transaction, on a new connection if there is none or the server has closed the idle one.
+func (p *poller) beginOn(ctx context.Context, conn **database.Conn, isolation string) (err error) {
+	if *conn != nil && (*conn).BeginRead(ctx, isolation) == nil {
 		return nil
 	}
-	p.close()
-	if p.conn, err = p.target.Open(ctx, p.env, database.ReadOnly); err != nil {
+	closeConn(conn)
+	if *conn, err = p.target.Open(ctx, p.env, database.ReadOnly); err != nil {
 		return err
 	}
-	return p.conn.BeginRead(ctx, isolation)
+	return (*conn).BeginRead(ctx, isolation)
 }
 
 func (p *poller) report(activity string, rows int64) {
@@ -155,106 +172,14 @@ func (p *poller) report(activity string, rows int64) {
 		if t.layout != nil {
 			warnings = append(warnings, t.layout.warnings...)
 		}
+		if t.blindness != "" {
+			warnings = append(warnings, t.blindness)
+		}
+		if t.waits && activity == "" {
+			activity = "waiting for an open transaction that may add earlier rows to " + t.label()
+		}
 	}
 	p.env.Host.Report(connect.Progress{Activity: activity, Done: rows, Unit: "rows", Warnings: warnings})
-}
-
-// emitError is an error of SourceTask.Emit, after which the task must emit nothing.
-type emitError struct{ error }
-
-func (e emitError) Unwrap() error { return e.error }
-
-// poll emits the new rows of a table. Several rows can have the same cursor, so a row is held until
-// the next one arrives, and only the last of them carries the position.
-func (p *poller) poll(ctx context.Context, t *table) error {
-	// The clock is read before anything takes the transaction's snapshot, or else the snapshot could
-	// lack rows of a second that is considered complete.
-	now, warnings, err := p.clock(ctx, p.conn)
-	if err != nil {
-		return err
-	}
-	p.clockWarnings = warnings
-	previous := t.layout
-	if err := t.describe(ctx, p.conn); err != nil {
-		return err
-	}
-	if t.layout != previous {
-		for _, w := range t.layout.warnings {
-			p.env.Log.Warn(w)
-		}
-	}
-	sql, args, err := t.nextQuery(ctx, p.conn, p.task, now)
-	if err != nil || sql == "" {
-		return err
-	}
-	var held row
-	var count int64
-	err = p.conn.Query(ctx, sql, args, func(values []any) error {
-		next, err := t.decode(values)
-		if err == nil && count > 0 {
-			err = p.emit(ctx, t, held, next.cursor != held.cursor)
-		}
-		held = next
-		count = count + 1
-		if count%10000 == 0 {
-			p.report("reading "+t.label(), count)
-		}
-		return err
-	})
-	if err != nil || count == 0 {
-		return err
-	}
-	return p.emit(ctx, t, held, true)
-}
-
-// checkTimestamps rejects the rows of SQLite that no poll selects, because their timestamps are not times.
-func (p *poller) checkTimestamps(ctx context.Context, t *table) error {
-	if !t.timestamped || t.target.Dialect != database.SQLite || !t.Bool("validate.non.null") {
-		return nil
-	}
-	l := t.layout
-	sql := fmt.Sprintf("SELECT count(*), min(quote(%[1]s)) FROM %[2]s WHERE %[1]s IS NOT NULL AND %[3]s IS NULL",
-		l.storedTime, t.from(), l.timeColumn)
-	return p.conn.Query(ctx, sql, nil, func(values []any) error {
-		count, err := toInt(values[0], 64)
-		if err == nil && count > t.untimed {
-			err = p.task.Reject("a row of "+t.label(), fmt.Errorf("its timestamp %.40q is not ISO 8601, so it is "+
-				"never read (%d such rows); give it the current time, or set validate.non.null=false",
-				database.Text(values[1]), count))
-		}
-		t.untimed = count
-		return err
-	})
-}
-
-func (p *poller) emit(ctx context.Context, t *table, r row, advances bool) error {
-	var position connect.Position
-	if advances && (t.incrementing || t.timestamped) {
-		t.cursor = r.cursor
-		position = connect.Position{Partition: t.partition, Offset: r.cursor}
-	}
-	if r.err != nil {
-		where := "a row of " + t.label()
-		text, _ := json.Marshal(r.cursor)
-		if r.cursor != (cursor{}) {
-			where += " at " + string(text)
-		}
-		if err := p.task.Reject(where, r.err); err != nil {
-			return err
-		}
-		if position.Offset != nil {
-			p.task.Advance(position)
-		}
-		return nil
-	}
-	record := connect.SourceRecord{
-		Record:   connect.Record{Topic: t.layout.topic, ValueSchema: r.value.Schema, Value: r.value},
-		Position: position,
-	}
-	if err := p.task.Emit(ctx, &record); err != nil {
-		return emitError{err}
-	}
-	return nil
 }
 
 // validate checks each selected table. An outage is only a warning, because the task waits for it

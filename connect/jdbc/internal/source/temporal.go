@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
@@ -35,22 +36,32 @@ func (s *settings) instant(v any, zone *time.Location) (time.Time, error) {
 }
 
 // calendar returns a decoder that passes an instant to convert. infinite has the instants for
-// PostgreSQL's infinity and -infinity.
-func (s *settings) calendar(zone *time.Location, infinite [2]time.Time, convert func(time.Time) (any, error)) decoder {
+// PostgreSQL's infinity and -infinity. layout is that of an exact value.
+func (s *settings) calendar(
+	zone *time.Location, layout string, infinite [2]time.Time, convert func(time.Time) (any, error),
+) decoder {
 	julian := s.String("date.calendar.system") == "LEGACY" && s.target.Dialect != database.SQLite
 	return func(v any) (any, error) {
 		t, err := s.instant(v, zone)
-		if err == nil && julian {
-			t = database.FromJulian(t)
-		}
 		if err == nil {
-			return convert(t)
+			if layout == database.DateLayout { // SQLite's date can have a time
+				t = time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, time.UTC)
+			}
+			inCalendar := t
+			if julian {
+				inCalendar = database.FromJulian(t)
+			}
+			value, err := convert(inCalendar)
+			// Connect's types have only milliseconds, and readers take them for Gregorian dates.
+			if at, isLogical := value.(time.Time); isLogical && !at.Equal(t) {
+				return exactvalue.Value{StandIn: at, Text: database.FormatTime(t, layout)}, nil
+			}
+			return value, err
 		}
 		switch text := database.Text(v); {
-		case text == "infinity":
-			return convert(infinite[0].UTC())
-		case text == "-infinity":
-			return convert(infinite[1].UTC())
+		case text == "infinity", text == "-infinity":
+			standIn, err := convert(infinite[strings.Count(text, "-")].UTC())
+			return exactvalue.Value{StandIn: standIn, Text: text}, err
 		case strings.HasPrefix(text, "0000-00-00") && s.target.ZeroDateIsNull():
 			return nil, nil
 		case strings.HasPrefix(text, "0000-00-00"):
@@ -65,9 +76,8 @@ func (s *settings) temporalType(f database.Field) (*connect.Schema, decoder) {
 	switch f.Type {
 	case "date":
 		infinite := [2]time.Time{time.Unix(infinityDays*86400, 0), time.Unix(minusInfinityDays*86400, 0)}
-		return connect.DateSchema(), s.calendar(time.UTC, infinite, func(t time.Time) (any, error) {
-			return time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, time.UTC), nil
-		})
+		return connect.DateSchema(), s.calendar(time.UTC, database.DateLayout, infinite,
+			func(t time.Time) (any, error) { return t, nil })
 	case "year":
 		return connect.DateSchema(), func(v any) (any, error) {
 			year, err := toInt(v, 16)
@@ -77,7 +87,7 @@ func (s *settings) temporalType(f database.Field) (*connect.Schema, decoder) {
 		return connect.TimeSchema(), s.decodeClock
 	case "timestamp", "timestamptz", "datetime":
 		schema, convert := s.granularity()
-		return schema, s.calendar(s.zone,
+		return schema, s.calendar(s.zone, database.LocalLayout,
 			[2]time.Time{time.UnixMilli(infinityMillis), time.UnixMilli(minusInfinityMillis)}, convert)
 	}
 	return nil, nil
@@ -100,7 +110,15 @@ func (s *settings) decodeClock(v any) (any, error) {
 	if offset != 0 {
 		clock = (clock - offset + day) % day
 	}
-	return time.UnixMilli(clock.Milliseconds()).UTC(), nil
+	value := time.UnixMilli(clock.Milliseconds()).UTC()
+	isWhole := clock%time.Millisecond == 0
+	switch {
+	case zoned && (offset != 0 || !isWhole):
+		return exactvalue.Value{StandIn: value, Text: database.Text(v), Equivalent: isWhole}, nil
+	case !isWhole:
+		return exactvalue.Value{StandIn: value, Text: time.Unix(0, 0).UTC().Add(clock).Format("15:04:05.999999")}, nil
+	}
+	return value, nil
 }
 
 // granularity returns the schema and the conversion for timestamp.granularity.

@@ -5,10 +5,12 @@ import (
 	"encoding/hex"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 	"ottla.dev/ottla/internal/text/java"
 )
@@ -18,10 +20,11 @@ import (
 // consumers depend on the number.
 const unconstrainedScale = 127
 
-// decoder converts a value of a result that is not null.
+// decoder converts a value of a result that is not null. It returns an exactvalue.Value if Confluent's
+// type for the column cannot hold the value.
 type decoder func(any) (any, error)
 
-// fieldType returns a new schema and the decoder for a column, or nil if its type is not supported.
+// fieldType returns a new schema and the decoder for a column, or nil if the column is omitted.
 func (s *settings) fieldType(f database.Field) (*connect.Schema, decoder) {
 	if t := s.integerType(f); t != 0 {
 		return &connect.Schema{Type: t}, integerDecoder(t)
@@ -60,8 +63,8 @@ func (s *settings) fieldType(f database.Field) (*connect.Schema, decoder) {
 			}
 			return []byte(database.Text(v)), nil
 		})
-	case d != database.Postgres || f.Type == "text" || f.Type == "char" || f.Type == "uuid" || f.Type == "xml" ||
-		f.Type == "json" || f.Type == "jsonb":
+	case d != database.Postgres || !s.Bool(omitProperty) ||
+		slices.Contains([]string{"text", "char", "uuid", "xml", "json", "jsonb"}, f.Type):
 		return plain(connect.TypeString, func(v any) (any, error) {
 			if b, ok := v.([]byte); ok {
 				return java.String(b), nil
@@ -122,8 +125,14 @@ func integerDecoder(t connect.Type) decoder {
 }
 
 func decodeFloat(v any) (any, error) {
-	if x, ok := v.(float64); ok {
+	const mantissaBits = 53
+	switch x := v.(type) {
+	case float64:
 		return x, nil
+	case int64: // SQLite keeps all 64 bits in a NUMERIC column
+		if x > 1<<mantissaBits || x < -1<<mantissaBits {
+			return exactvalue.Value{StandIn: float64(x), Text: database.Text(v)}, nil
+		}
 	}
 	return strconv.ParseFloat(database.Text(v), 64)
 }
@@ -173,7 +182,7 @@ func (s *settings) numericType(f database.Field) (*connect.Schema, decoder) {
 				t++
 			}
 		}
-		return &connect.Schema{Type: t}, integerDecoder(t)
+		return &connect.Schema{Type: t}, orNonFinite(integerDecoder(t))
 	case scale > 0 && (mapping == "best_fit_eager_double" || bestFit && f.Precision > 0 && f.Precision < 19):
 		return &connect.Schema{Type: connect.TypeFloat64}, decodeFloat
 	}
@@ -182,20 +191,48 @@ func (s *settings) numericType(f database.Field) (*connect.Schema, decoder) {
 		Name:  "connect.decimal.precision",
 		Value: strconv.Itoa(f.Precision), // 0 if there is none, as in Confluent's schema
 	})
-	return schema, func(v any) (any, error) {
-		text := database.Text(v)
-		if x, ok := v.(float64); ok && scale >= 0 { // SQLite has no decimals
-			text = strconv.FormatFloat(x, 'f', scale, 64)
+	return schema, orNonFinite(decimalDecoder(scale, f.Precision == 0))
+}
+
+// orNonFinite extends the decoder of a numeric to NaN and the infinities, whose stand-in is null.
+func orNonFinite(decode decoder) decoder {
+	return func(v any) (any, error) {
+		if v == "NaN" || v == "Infinity" || v == "-Infinity" {
+			return exactvalue.Value{Text: database.Text(v)}, nil
 		}
+		return decode(v)
+	}
+}
+
+// decimalDecoder returns the decoder for a Decimal schema. hasOwnScales means that the column has no fixed scale.
+func decimalDecoder(scale int, hasOwnScales bool) decoder {
+	return func(v any) (any, error) {
+		text := database.Text(v)
 		d, err := connect.ParseDecimal(text)
 		if err != nil {
 			return nil, err
 		}
-		d, exact := d.Rescale(scale)
-		if !exact {
+		d, fits := d.Rescale(scale)
+		x, isDouble := v.(float64)
+		switch {
+		case fits && hasOwnScales:
+			return exactvalue.Value{StandIn: d, Text: text, Equivalent: true}, nil
+		case fits:
+			return d, nil
+		case !isDouble || scale < 0:
 			return nil, fmt.Errorf("%.60q has more than %d decimal places; round the column in a view or in query",
 				text, scale)
 		}
-		return d, nil
+		// SQLite has no decimals, and ignores the column's scale. The digits that a double does not keep are only
+		// the error of its arithmetic, as in 0.1 + 0.2.
+		const doubleDigits = 15
+		rounded := strconv.FormatFloat(x, 'f', scale, 64)
+		d, err = connect.ParseDecimal(rounded)
+		nearest, _ := strconv.ParseFloat(rounded, 64)
+		isNoise := strconv.FormatFloat(x, 'g', doubleDigits, 64) == strconv.FormatFloat(nearest, 'g', doubleDigits, 64)
+		if err != nil || isNoise {
+			return d, err
+		}
+		return exactvalue.Value{StandIn: d, Text: text}, nil
 	}
 }
