@@ -201,7 +201,9 @@ func readJDBC(r *reading) ([]object, error) {
 		"auto.create": "true", "auto.evolve": "true",
 	}
 	if r.isKeyed() {
-		config = merged(config, settings{"insert.mode": "upsert", "pk.mode": "record_key", "delete.enabled": "true"})
+		config = merged(config, settings{
+			"insert.mode": "upsert", "pk.mode": "record_key", "delete.enabled": "true", "truncate.enabled": "true",
+		})
 	}
 	if r.hasEvents() {
 		config["transforms"] = "unwrap"

@@ -245,7 +245,7 @@ func inexactValues(d *db) {
 	}
 }
 
-// A column of the sink's own type stops no task unless the config asks for that, but warns of what it cannot hold.
+// A column of the sink's own type rejects a value that it cannot hold, unless the config asks for a warning.
 func createdColumns(d *db) {
 	number := semantic(connect.TypeStruct, "data.VariableScaleDecimal")
 	number.Fields = []connect.Field{field("scale", connect.TypeInt32), field("value", connect.TypeBytes)}
@@ -264,12 +264,13 @@ func createdColumns(d *db) {
 		{zoned, "2024-01-02T03:04:05.678901Z", "infinity", "postgres"},
 		{connect.TimestampSchema(), time.UnixMilli(1 << 40), time.UnixMilli(infinity), "postgres"},
 		{semantic(connect.TypeInt64, "time.NanoTime"), int64(1000), int64(1001), ""},
-		{number, variable("19.99"), variable("0.33333333333333333333"), "postgres"},
-		{numeric(30, 2), decimal("19.99"), decimal("12345678901234567.89"), "postgres mysql"},
+		{number, variable("19.99"), variable("0.33333333333333333333"), "postgres mysql sqlite"},
+		{number, variable("19.99"), variable("0." + strings.Repeat("3", 31)), "postgres sqlite"},
+		{numeric(30, 2), decimal("19.99"), decimal("12345678901234567.89"), "postgres mysql sqlite"},
 		{&connect.Schema{Type: connect.TypeFloat32}, float32(0.1), float32(1.0 / 3), "postgres mysql sqlite"},
 	} {
 		t := withValue("t", c.schema)
-		w := d.sink(debeziumSink, replica())
+		w := d.sink(debeziumSink, replica(), props{"ottla.warn.inexact.values": "true"})
 		w.put(t.row(1, c.kept))
 		w.wantLoss("", "")
 		w.put(t.row(2, c.extreme))
@@ -277,7 +278,7 @@ func createdColumns(d *db) {
 			w.wantLoss("", "")
 		} else {
 			w.wantLoss("rounded", `column "v"`)
-			strict := d.sink(debeziumSink, replica(), props{"ottla.inexact.values": "reject"})
+			strict := d.sink(debeziumSink, replica())
 			d.wantError(strict.try(t.row(3, c.extreme)), "ottla.inexact.values=accept")
 		}
 		d.want("SELECT count(*) FROM t", "2")

@@ -111,8 +111,8 @@ func skippedEvents(d *db) {
 	t := people("t")
 	upserts := props{"insert.mode": "upsert", "primary.key.mode": "record_key", "schema.evolution": "basic"}
 	w := d.sink(debeziumSink, upserts)
-	w.put(t.event("r", 1, "a"), t.event("d", 1, "a"))
-	w.wantLoss("delete", "delete.enabled=true")
+	w.put(t.event("r", 1, "a"))
+	d.wantError(w.try(t.event("d", 1, "a")), "offset 1", "delete.enabled=true")
 	d.wantError(w.try(t.event("t", nil, nil)), "offset 2", "truncate.enabled")
 	w = d.sink(debeziumSink, upserts, props{"truncate.enabled": "false", "delete.enabled": "false"})
 	w.put(t.event("d", 1, "a"), t.event("t", nil, nil))

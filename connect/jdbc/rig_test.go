@@ -179,7 +179,8 @@ type writer struct {
 	log      []*connect.SinkRecord // what try has delivered
 	logStart int64
 
-	rereadErr error // with which Reread ends
+	rereadErr error  // with which Reread ends
+	lineage   string // of all partitions
 
 	connector connect.Connector
 	taskEnv   connect.Env
@@ -231,12 +232,16 @@ func (w *writer) Reread(
 	return w.logStart, w.rereadErr
 }
 
+// Lineage is that of the worker.
+func (w *writer) Lineage(connect.TopicPartition) (string, error) { return w.lineage, nil }
+
 // crash replaces the task with another that reads the same topics.
 func (w *writer) crash() *writer {
 	_ = w.sink.Close()
 	next := w.restart()
 	next.log = w.log
 	next.next = w.next
+	next.lineage = w.lineage
 	return next
 }
 

@@ -38,7 +38,7 @@ func TestPostgres(t *testing.T) {
 		"blocked": blockedWidening, "rights": replicaWithoutTheRight, "layouts": postgresLayouts,
 		"identity": identityColumns, "exclusion": otherConstraints, "stateless": withoutTheStateTable,
 		"altered": alteredSourceOfADump, "verify_inherited": verifyLeavesOutInheritingTables,
-		"advice_renamed": renamedColumnOfADump, "advice_grant": userWithoutCreate,
+		"advice_renamed": renamedColumnOfADump, "advice_grant": userWithoutCreate, "open": openTransactions,
 	})
 	t.Run("environment", func(t *testing.T) {
 		d := s.open(t, "environment")
@@ -66,7 +66,7 @@ func TestMySQL(t *testing.T) {
 		"collisions": keyCollisions, "numbers": longNumericKeys, "unique": secondUniqueIndex, "key": publicKey,
 		"zero": zeroKey, "rounded": roundedKeys, "wider": widerColumns, "tasks": widerInAnotherTask,
 		"foreign": foreignColumns, "attributes": mysqlAttributes, "altered": alteredSourceOfADump,
-		"advice_renamed": renamedColumnOfADump, "advice_grant": userWithoutCreate,
+		"advice_renamed": renamedColumnOfADump, "advice_grant": userWithoutCreate, "open": openTransactions,
 	})
 	outage(s.open(t, "outage"))
 }
@@ -81,6 +81,7 @@ func TestMariaDB(t *testing.T) {
 		"attributes": mysqlAttributes, "required": requiredColumns, "nullable": nullableColumns,
 		"similar": similarKeys, "collisions": keyCollisions, "parameters": mysqlParameters,
 		"unique": secondUniqueIndex, "reading": readingParameters, "quoted": quotedTableNames, "zero": zeroKey,
+		"once": insertsOnce, "copies": truncationInEachPartition, "open": openTransactions, "late": lateRows,
 		"loaded": snapshotInBulk, "cyclic": cyclicForeignKeys, "triggers": triggersOfACopy, "cascade": cascadingDeletes,
 	})
 }

@@ -16,6 +16,8 @@ const placeholder = "__debezium_unavailable_value"
 
 func sinkTests() map[string]func(*db) {
 	return map[string]func(*db){
+		"once": insertsOnce, "copies": truncationInEachPartition, "tombstones": tombstonesOfValueKeys,
+		"captured": capturedTypes, "zeros": leadingZeros, "schemaless": schemalessRows, "nested": nestedFields,
 		"modes": insertModes, "keys": keyModes, "order": keyOrder, "constraints": orderWithConstraints,
 		"evolve": evolution, "names": hostileNames,
 		"types": confluentTypes, "semantic": semanticTypes, "envelopes": envelopes, "toast": unavailableValues,
@@ -196,10 +198,18 @@ func confluentTypes(d *db) {
 			at.Truncate(24*time.Hour), time.UnixMilli(15*3600e3+250), at, at.UnixMicro()+6))
 	}
 	w.put(t.tombstone(decimal("9007199254740992")), t.tombstone(decimal("1")))
-	d.want(d.pick("SELECT t::text FROM t", "SELECT * FROM t", "SELECT * FROM t"), d.pick(
+	d.want(d.pick("SELECT t::text FROM t", "SELECT * FROM t",
+		"SELECT id, i8, f32, f64, flag, raw, n, d || '', tm, ts || '', us || '' FROM t"), d.pick(
 		`(9007199254740993,-8,0.1,1.25,t,"\\x6869",-12.50,2024-07-01,10:00:00.25,"2024-06-30 22:03:04.005","2024-06-30 22:03:04.005006")`,
-		"9007199254740993|-8|0.1|1.25|1|hi|-12.50|2024-07-01|10:00:00.250|2024-06-30 22:03:04.005|2024-06-30 22:03:04.005006",
-		"9007199254740993|-8|0.1|1.25|1|hi|-12.5|1719792000000|54000250|1719799384005|1719799384005"))
+		"9007199254740993|-8|0.1|1.25|1|hi|-12.50|2024-07-01|10:00:00.250000|2024-06-30 22:03:04.005000|2024-06-30 22:03:04.005006",
+		"9007199254740993|-8|0.1|1.25|1|hi|-12.5|2024-07-01|10:00:00.25|2024-06-30 22:03:04.005|2024-06-30 22:03:04.005006"))
+
+	if d.dialect == "sqlite" { // a table of Confluent's sink goes on getting milliseconds
+		d.exec("CREATE TABLE java (id NUMERIC, tm NUMERIC, ts TIMESTAMP)")
+		java := newTopic("java", named("id", connect.DateSchema()), t.value.Fields[8], t.value.Fields[9])
+		d.sink(confluentSink).put(java.row(at.Truncate(24*time.Hour), time.UnixMilli(15*3600e3+250), at))
+		d.want("SELECT id, tm, ts + 0 FROM java", "1719792000000|54000250|1719799384005")
+	}
 }
 
 func semantic(t connect.Type, name string, parameters ...connect.Parameter) *connect.Schema {
@@ -236,7 +246,7 @@ func semanticTypes(d *db) {
 		),
 		"1969-12-31|01:02:03.000004|1969-12-31 23:59:59.999999|"+
 			d.pick(`2024-07-01 00:03:04.5|[1]|a,b|110001001100001|-0.256|{"\"",NULL}`,
-				`2024-07-01 01:03:04.500000|[1]|a,b|ba|-0.256|["\"",null]`,
+				`2024-07-01 01:03:04.500000|[1]|a,b|ba|-0.256`+strings.Repeat("0", 27)+`|["\"",null]`,
 				`2024-07-01 01:03:04.500|[1]|a,b|110001001100001|-0.256|["\"",null]`),
 	)
 }
@@ -250,7 +260,7 @@ func envelopes(d *db) {
 		put(t.event("c", 3, "c"), t.event("t", nil, nil), t.event("c", 4, "d"))
 	copied := t.event("t", nil, nil)
 	copied.Headers = []connect.Header{{Name: connect.PartitionsHeader, Value: "2"}}
-	d.wantError(d.sink(debeziumSink, replica(), props{"truncate.enabled": "true"}).try(copied), "several partitions")
+	d.wantError(d.sink(debeziumSink, props{"truncate.enabled": "true"}).try(copied), "several partitions") // no key
 	w := d.sink(debeziumSink, replica(), props{"truncate.enabled": "true"})
 	w.Partitions = 2
 	d.wantError(w.try(t.event("t", nil, nil)), "several partitions") // as Debezium writes it

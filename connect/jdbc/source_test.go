@@ -27,6 +27,7 @@ func sourceTests() map[string]func(*db) {
 		"bulk": bulk, "incrementing": incrementing, "timestamp": equalTimestamps, "both": timestampAndID,
 		"query": customQuery, "now": startAtNow,
 		"columns": sourceTypes, "tables": tableSelection, "validate": sourceValidation, "limit": limitWithEqualIDs,
+		"late": lateRows, "late_many": manyLateRows, "nulls": nullsOfAQuery, "beside": valuesBesideTheRecord,
 	}
 }
 
@@ -52,7 +53,8 @@ func (d *db) partition(table string) connect.SourcePartition {
 
 func (d *db) wantOffset(offsets connecttest.Offsets, partition connect.SourcePartition, want string) {
 	d.Helper()
-	if offsets[partition] != want || len(offsets) != 1 {
+	cursor, _, _ := strings.Cut(strings.TrimSuffix(offsets[partition], "}"), `,"ottla_recent":`)
+	if cursor+"}" != want || len(offsets) != 1 {
 		d.Errorf("got the offsets %v, want %s: %s", offsets, partition, want)
 	}
 }
@@ -242,7 +244,7 @@ func sourceTypes(d *db) {
 		"INT32Time:1970-01-01T10:00:01 INT64Timestamp:2024-07-01T12:00:00.123 BYTES:[0 255] "+
 		d.pick(
 			"FLOAT32:0.1 INT64Timestamp:2024-07-01T10:00:00 STRING:a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11 STRING:[1] BYTESDecimal:0.5"+
-				strings.Repeat("0", 126)+" INT32Date:0000-12-30T00:00:00",
+				strings.Repeat("0", 126)+" STRING:{1} INT32Date:0000-12-30T00:00:00",
 			"FLOAT32:0.1 INT64:4294967295 INT32Date:2024-01-01T00:00:00 INT64:257 STRING:x STRING:[1]",
 			"INT64Timestamp:1970-01-01T00:00:01 FLOAT64:0.5"))
 	check(
@@ -256,8 +258,8 @@ func sourceTypes(d *db) {
 		check(props{"db.timezone": "America/New_York"},
 			"INT32Date:2024-02-29T00:00:00 INT32Time:1970-01-01T15:00:01 INT64Timestamp:2024-07-01T16:00:00.123")
 	}
-	d.exec("CREATE TABLE bad (id int NOT NULL, v "+d.pick("numeric(5,2))", "bigint unsigned)", "integer)"),
-		"INSERT INTO bad VALUES (7, "+d.pick("'NaN')", "18446744073709551615)", "'x')"))
+	d.exec("CREATE TABLE bad (id int NOT NULL, v "+d.pick("numeric)", "bigint unsigned)", "integer)"),
+		"INSERT INTO bad VALUES (7, "+d.pick("1e-200)", "18446744073709551615)", "'x')"))
 	_, err := d.source(nil, props{
 		"mode": "incrementing", "incrementing.column.name": "id", "table.whitelist": "bad",
 	}).Wait()

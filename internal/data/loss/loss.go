@@ -37,6 +37,9 @@ type Ledger struct {
 	// CompleteMs is a time, in Unix milliseconds, at which a sink that keeps a table could not have missed a tombstone
 	// after its offset. It is 0 if that is unknown, or if the sink has written nothing of the partition.
 	CompleteMs int64 `json:"complete,omitempty"`
+	// Lineage is a random ID for a sink that also stores its offsets in its target. A tool that sets the offset erases
+	// the ledger, so a new ID tells the sink to write the records again.
+	Lineage string `json:"lineage,omitempty"`
 }
 
 // A Warning describes the latest loss of one kind.
@@ -56,7 +59,7 @@ func Open(stored string, number int64) (_ Ledger, accepts bool) {
 	}
 	// Removing the property accepts nothing.
 	if number != 0 && number != l.Accepted {
-		return Ledger{Accepted: number}, true
+		return Ledger{Accepted: number, Lineage: l.Lineage}, true
 	}
 	l.Accepted = number
 	return l, false

@@ -50,14 +50,16 @@ func (m mapper) isJSON(column *database.Column) bool {
 	return strings.HasPrefix(column.Type, "json") || m.target.Dialect == database.MySQL && column.Type == "longtext"
 }
 
-// codec returns the codec for a field and its column. m.semantic is the name of a Debezium type without "io.debezium.",
-// and is empty in Confluent's sink.
+// codec returns the codec for a field and its column. m.semantic is the name of a Debezium type without "io.debezium.".
 func (m mapper) codec(schema *connect.Schema, column *database.Column) (c codec, err error) {
 	if c.encode = m.encoder(schema, column); c.encode == nil {
 		return c, m.unsupported(schema)
 	}
 	isDecimal := schema.Name == connect.DecimalName || m.semantic(schema) == "data.VariableScaleDecimal"
 	isFraction := isDecimal || schema.Type == connect.TypeFloat32 || schema.Type == connect.TypeFloat64
+	if m.isSQLiteDecimal(column) {
+		c.encode = numberIfExact(c.encode)
+	}
 	c.expr = "?"
 	switch d := m.target.Dialect; {
 	case d == database.Postgres && isFraction && isInteger(column.Type): // text with a fraction is not a valid integer
@@ -81,6 +83,30 @@ func (m mapper) codec(schema *connect.Schema, column *database.Column) (c codec,
 		c.expr = "STRING_TO_VECTOR(?)"
 	}
 	return c, nil
+}
+
+func (m mapper) isSQLiteDecimal(column *database.Column) bool {
+	return m.target.Dialect == database.SQLite && strings.EqualFold(column.Type, sqliteDecimal)
+}
+
+// numberIfExact makes an encoder of decimals return an integer or a double if that has the same digits.
+func numberIfExact(encode encoder) encoder {
+	rounds := floatTest(64)
+	return func(v any) (any, error) {
+		encoded, err := encode(v)
+		text, isText := encoded.(string)
+		if !isText || exactNumber(text) == nil {
+			return encoded, err
+		}
+		text = plainNumber(text)
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+			return n, nil
+		}
+		if rounds(text) {
+			return text, nil
+		}
+		return strconv.ParseFloat(text, 64)
+	}
 }
 
 // encode converts a value of a field, which may be nil, to a parameter.

@@ -20,6 +20,8 @@ const timeout = 2 * time.Minute
 
 const (
 	mergeKeysProperty     = "ottla.merge.equal.keys"
+	warnInexactProperty   = "ottla.warn.inexact.values"
+	exactTypesProperty    = "ottla.exact.types"
 	hibernateZoneProperty = "hibernate.jdbc.time_zone"
 )
 
@@ -60,6 +62,8 @@ type settings struct {
 	replica                  bool            // the tables are copies, whose triggers and foreign keys must not fire
 	acceptsStandIns          bool            // a column that cannot hold an exact value may get its stand-in
 	acceptsInexact           bool            // a column may round or cut a value
+	warnsInexact             bool            // some changed values cause a warning instead of an error
+	exactTypes               bool            // new columns hold all digits, and Confluent's sink knows Debezium's times
 	hidesValues              bool            // errors do not quote records
 	stringRow                *connect.Schema // the row for a value that is a string; nil if that is an error
 }
@@ -88,7 +92,15 @@ func commonProperties(batchSize string) connect.ConfigDef {
 			Type:    connect.PropertyBoolean,
 			Default: "false",
 			Group:   writes,
-			Doc:     "Whether a tombstone or a delete event deletes the row with its key.",
+			Doc: "Whether a tombstone or a delete event deletes the row with its key. " +
+				"If it is not set, one is a bad record in a table with the source's keys.",
+		},
+		{
+			Name:    "truncate.enabled",
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Group:   writes,
+			Doc:     "Whether a truncate event empties the table or is skipped. If it is not set, one is a bad record.",
 		},
 		{
 			Name:    "batch.size",
@@ -127,8 +139,18 @@ func commonProperties(batchSize string) connect.ConfigDef {
 				"`nanoseconds`. Dates and timestamps count from 1970.",
 		},
 		badrecord.StandIns(writes),
-		badrecord.InexactValues(writes, "Whether a value that its column would round or cut is a bad record, "+
-			"or is written, as by the Java connectors. If it is not set, a column of the sink's own type only warns."),
+		badrecord.InexactValues(writes, "Whether a value that its column would round, cut or misread is a bad record, "+
+			"or is written, as by the Java connectors."),
+		{
+			Name: warnInexactProperty, Type: connect.PropertyBoolean, Default: "false", Group: writes,
+			Doc: "Whether such a value is written with a warning if the sink has created its column, if it is a " +
+				"text in a numeric column outside a replica, or if the JDBC sink's column would misread it.",
+		},
+		{
+			Name: exactTypesProperty, Type: connect.PropertyBoolean, Default: "true", Group: writes,
+			Doc: "Whether new columns keep all digits of decimals and times, and the JDBC sink knows Debezium's " +
+				"dates, times and decimals. With `false`, the types are those of the Java connectors.",
+		},
 	}
 }
 
@@ -257,13 +279,6 @@ func DebeziumProperties() connect.ConfigDef {
 		database.ZoneProperty("use.time.zone", connection,
 			"The time zone in which an instant is written to a column that has none.", "database.time_zone"),
 	}, commonProperties("500"), connect.ConfigDef{
-		{
-			Name:    "truncate.enabled",
-			Type:    connect.PropertyBoolean,
-			Default: "false",
-			Group:   writes,
-			Doc:     "Whether a truncate event empties the table or is skipped. If it is not set, one is a bad record.",
-		},
 		{
 			Name:    "use.reduction.buffer",
 			Type:    connect.PropertyBoolean,
@@ -422,7 +437,8 @@ func commonSettings(cfg connect.Config) *settings {
 		op: map[string]database.Op{
 			"insert": database.Insert, "upsert": database.Upsert, "update": database.Update,
 		}[cfg.String("insert.mode")],
-		deletes: cfg.Bool("delete.enabled"),
+		deletes:   cfg.Bool("delete.enabled"),
+		truncates: cfg.Bool("truncate.enabled"),
 		// The property allows 0, but a statement needs at least one row.
 		batchSize:   max(1, int(cfg.Int("batch.size"))),
 		placeholder: cfg.String("unavailable.value.placeholder"),
@@ -431,9 +447,10 @@ func commonSettings(cfg connect.Config) *settings {
 		dateZone:    time.UTC,
 		postgisHome: "public",
 
-		acceptsInexact: badrecord.AcceptsInexact(cfg),
-
+		acceptsInexact:  badrecord.AcceptsInexact(cfg),
 		acceptsStandIns: badrecord.AcceptsStandIns(cfg) || badrecord.AcceptsInexact(cfg),
+		warnsInexact:    cfg.Bool(warnInexactProperty) && !cfg.IsSet(badrecord.InexactProperty),
+		exactTypes:      cfg.Bool(exactTypesProperty),
 	}
 }
 
@@ -476,7 +493,6 @@ func debeziumSettings(cfg connect.Config) (*settings, []connect.Problem) {
 		"schema.evolution=basic",
 	}
 	s.foldCase = !cfg.Bool("quote.identifiers")
-	s.truncates = cfg.Bool("truncate.enabled")
 	s.reduce = cfg.Bool("use.reduction.buffer")
 	s.create = cfg.String("schema.evolution") == "basic"
 	s.checkTables = cfg.String("schema.evolution") == "validate-only"

@@ -8,7 +8,6 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/exactvalue"
-	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
@@ -36,8 +35,7 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 	value, isStruct := r.Value.(*connect.Struct)
 	switch {
 	case r.Value == nil && s.debezium:
-		// Debezium's sink skips a tombstone that it cannot apply, whereas Confluent's rejects it.
-		return event{op: database.Delete}, s.deletes && s.keyMode == keyKey, nil
+		return event{op: database.Delete}, s.deletes && s.identifiesRow(r), nil
 	case r.Value == nil && !s.deletes:
 		return e, false, badRecordf("the record is a tombstone; set delete.enabled=true and pk.mode=record_key, " +
 			"or drop tombstones with the Filter transform and the RecordIsTombstone predicate")
@@ -46,14 +44,16 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 	case s.isString(r):
 		return event{op: s.op, row: &connect.Struct{Schema: s.stringRow, Values: []any{r.Value}}}, true, nil
 	case !isStruct:
+		if object, isObject := r.Value.(connect.Map); isObject {
+			return s.schemalessEvent(object)
+		}
 		return e, false, badRecordf(
-			"the value is not a struct with a schema; use a converter that has schemas, such as Avro, " +
-				"or JsonConverter with schemas.enable=true; " +
-				"for a materialized view, run `ottla connect capture VIEW --to URL`")
+			"the value is not a struct or a JSON object; use a converter that reads its format, " +
+				"or wrap it with the transform HoistField")
 	}
 	name := value.Schema.Name
 	switch {
-	case !s.debezium: // Confluent's sink treats every struct as a row
+	case !s.debezium && !isUnwrappedTruncation(value): // Confluent's sink treats every other struct as a row
 	case strings.Contains(name, "SchemaChangeValue"):
 		s.warn("schema change events in topic " + r.Topic + " are skipped; remove the topic from the subscription")
 		return e, false, nil
@@ -63,6 +63,15 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 		return s.envelope(value)
 	}
 	return event{op: s.op, row: value, created: slices.ContainsFunc(r.Headers, marksNewKey)}, true, nil
+}
+
+// identifiesRow reports whether the key of a tombstone has the primary key of the deleted row.
+func (s *sink) identifiesRow(tombstone *connect.SinkRecord) bool {
+	key, isStruct := tombstone.Key.(*connect.Struct)
+	if s.keyMode != keyValue || !isStruct || len(s.keyFields) == 0 {
+		return s.keyMode == keyKey
+	}
+	return !slices.ContainsFunc(s.keyFields, func(name string) bool { return key.Schema.Index(name) < 0 })
 }
 
 // marksNewKey reports whether a header marks the create event of a row whose key has changed. The header remains when a
@@ -125,6 +134,8 @@ func (s *sink) key(r *connect.SinkRecord, e event) (*connect.Schema, []any, erro
 		return nil, []any{r.Origin.Topic, r.Origin.Partition, r.Origin.Offset}, nil
 	case s.keyMode == keyHeader:
 		return s.headerKey(r)
+	case s.keyMode == keyValue && r.Value == nil && isStruct: // see identifiesRow
+		return key.Schema, key.Values, nil
 	case s.keyMode == keyValue && e.row == nil:
 		return nil, nil, badRecordf(
 			"the delete event has no field before, from which %s=record_value takes the key; use record_key",
@@ -136,9 +147,15 @@ func (s *sink) key(r *connect.SinkRecord, e event) (*connect.Schema, []any, erro
 	case r.Key == nil:
 		return nil, nil, badRecordf("the record has no key, which %s=record_key needs", s.names.keyMode)
 	case r.KeySchema == nil:
-		return nil, nil, badRecordf(
-			"the key has no schema, which %s=record_key needs; use a key converter that has schemas, or StringConverter",
-			s.names.keyMode)
+		object, isObject := r.Key.(connect.Map)
+		if !isObject {
+			return s.inferred.ofPrimitive(r.Key), []any{r.Key}, nil
+		}
+		key, err := s.inferred.toStruct(object)
+		if err != nil {
+			return nil, nil, err
+		}
+		return key.Schema, key.Values, nil
 	}
 	return r.KeySchema, []any{r.Key}, nil
 }
@@ -225,18 +242,8 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 	return c, err
 }
 
-// checkTruncate returns an error unless a truncate event may empty its table. With several partitions, rows from after
-// the truncation may already have been written.
-func (s *sink) checkTruncate(ctx context.Context, r *connect.SinkRecord) error {
-	if isUnordered, err := badrecord.IsUnordered(ctx, s.task, r); !isUnordered {
-		return err
-	}
-	return badRecordf("the truncate event is in a topic with several partitions, so it could remove " +
-		"later rows of the others; use a topic with one partition, or set truncate.enabled=false")
-}
-
-// skip reports a skipped event that leaves the table different from its source. It is silent only if the user has
-// explicitly turned deletes or truncations off.
+// skip rejects an event without which the table would differ from its source. The table may be an archive, so the user
+// must choose whether deletes and truncations apply.
 func (s *sink) skip(r *connect.SinkRecord, e event) error {
 	switch {
 	case e.partial:
@@ -244,10 +251,14 @@ func (s *sink) skip(r *connect.SinkRecord, e event) error {
 	case e.op == database.Truncate && !s.env.Config.IsSet("truncate.enabled"):
 		return badRecordf("the record is a truncate event; set truncate.enabled=true to empty the table, " +
 			"or set it to false to keep the rows that its source has lost")
-	case e.op == database.Delete && s.op == database.Upsert && !s.env.Config.IsSet("delete.enabled"):
-		s.losses.Report(r, lossDelete, "a delete in topic "+r.Topic+" was skipped, so the table keeps rows that its "+
-			"source lacks; set delete.enabled=true and run `ottla connect verify --repair`, "+
-			"or set it to false to keep them")
+	case e.op != database.Delete || !s.hasRowKeys():
+	case !s.env.Config.IsSet("delete.enabled"):
+		return badRecordf("the record is a delete; set delete.enabled=true to delete the row, " +
+			"or set it to false to keep the rows that its source has lost")
+	// Among envelopes, a tombstone only repeats the delete event before it.
+	case s.deletes && s.isUnwrapped(r.Origin.Topic):
+		return badRecordf("the record is a tombstone, whose key lacks the fields of the table's primary key; "+
+			"set %s=record_key, or set delete.enabled=false to keep the rows that its source has lost", s.names.keyMode)
 	}
 	return nil
 }

@@ -49,6 +49,8 @@ func (m mapper) exactText(f *field, v exactvalue.Value) (text string, fits bool)
 	isDuration := strings.HasSuffix(name, "Duration") || name == "time.Interval"
 	isPostgres := m.target.Dialect == database.Postgres
 	switch {
+	case m.isSQLiteDecimal(column): // the stand-in is stored as a number
+		fits = !v.Equivalent
 	case strings.HasSuffix(column.FullType, "[]"):
 		fits = f.schema.Type == connect.TypeArray
 	// The other rows of a text column have these types in another notation, which an equivalent value should keep.

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
@@ -39,7 +40,9 @@ const (
 func (m mapper) misreadingOf(schema *connect.Schema, column *database.Column) misreading {
 	d := m.target.Dialect
 	switch name := column.Type; {
-	case d == database.SQLite: // it stores a value of another type as it is
+	case d == database.SQLite && m.keepsTextAsNumber(schema, column):
+		return respelling(func(text string) bool { return exactNumber(strings.TrimSpace(text)) != nil })
+	case d == database.SQLite: // it stores any other value of another type as it is
 	case schema.Type == connect.TypeArray && strings.HasSuffix(column.FullType, "[]"):
 		if element := elementColumn(schema, column); timeKindOfColumn(element) != notTime || isNumber(element.Type) {
 			r := m.misreadingOf(schema.Value, element)
@@ -50,11 +53,7 @@ func (m mapper) misreadingOf(schema *connect.Schema, column *database.Column) mi
 	case timeKindOfColumn(column) != notTime || m.timeKindOf(schema) != notTime:
 		return m.timeMisreading(schema, column)
 	case m.keepsTextAsNumber(schema, column):
-		isRespelled := func(v any) bool { return losesSpelling(database.Text(v)) }
-		return misreading{
-			isRespelled, "would drop the leading zeros or other characters of a text",
-			"give the column a text type",
-		}
+		return respelling(func(string) bool { return true })
 	case name == "name" && d == database.Postgres:
 		const nameBytes = 63
 		isLong := func(v any) bool { return len(database.Text(v)) > nameBytes }
@@ -120,11 +119,26 @@ func (m mapper) countsWithoutUnit(schema *connect.Schema, column *database.Colum
 		m.unitOf(column) == 0 && m.target.Dialect != database.SQLite
 }
 
-// keepsTextAsNumber reports whether a replica stores a text field in a numeric column. Outside a replica, the user has
-// chosen that conversion. MySQL's zerofill restores leading zeros, and its year has a misreading of its own.
+// keepsTextAsNumber reports whether a text field has a numeric column. MySQL's zerofill restores leading zeros, and its
+// year has a misreading of its own.
 func (m mapper) keepsTextAsNumber(schema *connect.Schema, column *database.Column) bool {
-	return m.replica && schema.Type == connect.TypeString && isNumber(column.Type) && column.Type != "year" &&
-		!strings.Contains(column.FullType, "zerofill") && m.target.Dialect != database.SQLite
+	if schema.Type != connect.TypeString || m.timeKindOf(schema) != notTime {
+		return false
+	}
+	if m.target.Dialect == database.SQLite {
+		isNumeric, _ := sqliteAffinity(column.Type)
+		return isNumeric
+	}
+	return isNumber(column.Type) && column.Type != "year" && !strings.Contains(column.FullType, "zerofill")
+}
+
+// respelling returns the misreading of a text by a numeric column, which converts the texts that pass a test.
+func respelling(converts func(text string) bool) misreading {
+	return misreading{
+		test:   func(v any) bool { return losesSpelling(database.Text(v)) && converts(database.Text(v)) },
+		effect: "would drop the leading zeros or other characters of a text",
+		remedy: "give the column a text type, or set " + badrecord.AcceptInexact,
+	}
 }
 
 // printedNumber matches a number as a database prints it.

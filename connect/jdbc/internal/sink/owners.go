@@ -25,12 +25,14 @@ func (s *sink) tracksOwners() bool {
 	return s.op == database.Upsert && s.keyMode != keyKafka && !s.mergesKeys
 }
 
-// applyShared is apply for changes of which some have a shared target. It returns the changes that it has applied.
+// applyShared is apply for changes of which some have a shared target, or are one partition's copy of a truncate event.
+// It returns the changes that it has applied.
 func (s *sink) applyShared(ctx context.Context, changes []change, mode mode) (applied []change, _ error) {
-	isPartial := func(c change) bool {
+	sparesOthers := func(c change) bool {
 		return c.statement.Op == database.Truncate && c.route.hasSource() &&
 			s.sources[c.shape.target].Truncation(c.route.source.TableID()) == rowchange.OwnRows
 	}
+	isPartial := func(c change) bool { return sparesOthers(c) || isTruncationCopy(c) }
 
 	// A truncation of one source splits the changes: apply the changes before it, then the truncation, and continue
 	// after it.
@@ -50,7 +52,12 @@ func (s *sink) applyShared(ctx context.Context, changes []change, mode mode) (ap
 		if err != nil || end == len(changes) {
 			return applied, err
 		}
-		if err := s.truncateOwn(ctx, &changes[end]); err != nil {
+		if sparesOthers(changes[end]) {
+			err = s.truncateOwn(ctx, &changes[end], false)
+		} else {
+			err = s.truncateCopy(ctx, &changes[end])
+		}
+		if err != nil {
 			return nil, err
 		}
 		applied = append(applied, changes[end])
@@ -226,18 +233,22 @@ func (s *sink) reportForeignDelete(c *change, owner string) {
 	}
 }
 
-// truncateOwn applies a truncation to a shared target. The entries have only digests of keys, so it reads the source's
-// earlier records from the topic again, and deletes their keys. It rejects the event if the topic no longer has all of
-// these records.
-func (s *sink) truncateOwn(ctx context.Context, truncation *change) error {
+// truncateOwn applies a truncation to the rows of its source and partition. The entries have only digests of keys, so it
+// reads the earlier records from the topic again, and deletes their keys. It rejects the event if the topic no longer has
+// all of these records, unless another copy of the event has emptied the table.
+func (s *sink) truncateOwn(ctx context.Context, truncation *change, emptied bool) error {
 	r := truncation.record
 	unapplied := fmt.Errorf("table %s: %w",
 		truncation.shape.target, rowchange.SharedTargetError{Truncated: truncation.route.source.TableID()})
+	if !s.isShared(truncation) {
+		unapplied = fmt.Errorf("table %s: cannot apply a truncate event of a topic with several partitions; "+
+			"skip it, and run `ottla connect verify --repair`", truncation.shape.target)
+	}
 	worker, canReread := s.task.(connect.Rereader)
 	if !canReread || s.keyMode == keyNone {
 		return s.reject(ctx, r, unapplied)
 	}
-	cause, err := s.try(ctx, func() error { return s.deleteEarlier(ctx, worker, truncation) })
+	cause, err := s.try(ctx, func() error { return s.deleteEarlier(ctx, worker, truncation, emptied) })
 	if _, isBad := errors.AsType[badRecord](cause); isBad || concernsARow(cause) {
 		// The cause is not wrapped, because reset takes a badRecord to mean that no transaction is open.
 		return s.reject(ctx, r, fmt.Errorf("%w (%s)", unapplied, cause.Error()))
@@ -248,7 +259,7 @@ func (s *sink) truncateOwn(ctx context.Context, truncation *change) error {
 }
 
 // deleteEarlier deletes, in batches, the rows that the source of a truncation has written before it.
-func (s *sink) deleteEarlier(ctx context.Context, worker connect.Rereader, truncation *change) error {
+func (s *sink) deleteEarlier(ctx context.Context, worker connect.Rereader, truncation *change, emptied bool) error {
 	var deletes []change
 	flush := func() error {
 		own, err := s.claim(ctx, deletes)
@@ -288,7 +299,7 @@ func (s *sink) deleteEarlier(ctx context.Context, worker connect.Rereader, trunc
 	case err != nil:
 		return err
 	// The caller's savepoint undoes the deletes so far.
-	case logStart > 0:
+	case logStart > 0 && !emptied:
 		return badRecordf("the topic has lost the records that show its keys")
 	}
 	return flush()

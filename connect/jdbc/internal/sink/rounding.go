@@ -22,8 +22,8 @@ import (
 // in a date column. The copy would then silently differ from its topic. This file builds a test for each field and
 // column that recognizes such values before they are written.
 //
-// Such a value makes its record a bad record, unless the config accepts it, or the sink has chosen the column's type
-// and only warns. A rounded key is governed by mergeKeysProperty, because several keys could then share a row.
+// Such a value makes its record a bad record, unless the config accepts it or asks for a warning.
+// A rounded key is governed by mergeKeysProperty, because several keys could then share a row.
 
 // postgresFractionDigits is the precision of a time or timestamp without a size.
 const postgresFractionDigits = 6
@@ -48,10 +48,13 @@ func (s *sink) exactnessCheck(op database.Op, f field, isKey bool) exactnessChec
 			checks = append(checks, s.checkWith(isMisread, r.message(&f), onlyWarns))
 		}
 	}
-	// Confluent's sink writes an application's records, whose numbers may well be meant as the database reads them.
-	isStrict := s.debezium || s.env.Config.IsSet(badrecord.InexactProperty)
-	add(s.types.misreadingOf(f.schema, f.column), s.acceptsInexact || !isStrict)
-	add(s.types.zoneOf(f.schema, f.column), s.acceptsInexact || !isStrict)
+	onlyWarns := s.acceptsInexact || s.warnsInexact && !s.debezium
+	// A text in a numeric column is an error of a replica's schema, and elsewhere may be the user's way to convert it.
+	isConverted := s.types.keepsTextAsNumber(f.schema, f.column) && (!s.replica || s.target.Dialect == database.SQLite)
+	if !isConverted || !s.acceptsInexact {
+		add(s.types.misreadingOf(f.schema, f.column), onlyWarns || s.warnsInexact && isConverted)
+	}
+	add(s.types.zoneOf(f.schema, f.column), onlyWarns)
 	if !s.acceptsInexact {
 		// The database's own comparisons ignore padding, so the copy is of use although it differs.
 		add(s.types.paddingOf(f.schema, f.column), !s.env.Config.IsSet(badrecord.InexactProperty))
@@ -80,15 +83,28 @@ func (s *sink) roundingCheck(f field, isKey bool) exactnessCheck {
 		return nil
 	}
 	message := fmt.Sprintf("table %v: column %q has the type %s, which rounds or cuts a value of field %q; "+
-		"give the column a type that holds it, or set %s",
+		"%s, or set %s",
 		f.column.Table, f.column.Name, cmp.Or(f.column.SizedType, f.column.FullType), f.name,
-		badrecord.AcceptInexact)
+		s.types.roundingRemedy(f.schema), badrecord.AcceptInexact)
 
-	// A column that the sink has created and cannot widen must not stop the task. The database may simply have no type
-	// for nanoseconds, or for a number of any length.
+	// The database may have no type for nanoseconds, or for a number of any length, so the sink cannot widen its column.
 	_, wider := compare(s.target.Dialect, f.column.SizedType, s.types.columnType(f.schema, isKey), isKey)
-	onlyWarns := f.column.Managed && wider == "" && !isKey && !s.env.Config.IsSet(badrecord.InexactProperty)
+	onlyWarns := f.column.Managed && wider == "" && !isKey && s.warnsInexact
 	return s.checkWith(isChanged, message, onlyWarns)
+}
+
+// roundingRemedy returns the way to keep all digits of a field.
+func (m mapper) roundingRemedy(schema *connect.Schema) string {
+	const remedy = "give the column a type that holds it"
+	switch {
+	case schema.Name == listedTimestamp:
+		return "remove the field from timestamp.fields.list to store its number"
+	case m.timeKindOf(schema) == notTime:
+		return remedy + ", such as text"
+	case m.semantic(schema) != "" && schema.Type != connect.TypeString && !m.replica:
+		return remedy + ", such as bigint for the event's number"
+	}
+	return remedy
 }
 
 // checkWith returns a check that rejects the values for which isChanged is true, or warns of them.
@@ -197,7 +213,7 @@ func (m mapper) encodingLossTest(f *field) func(any) bool {
 	switch {
 	case d == database.Postgres && strings.Contains(strings.ToLower(name), "timestamp"): // the server gets all digits
 	// listedTimestamp marks a field in timestamp.fields.list. By default, SQLite gets such a field in milliseconds.
-	case name == listedTimestamp && d == database.SQLite && !m.target.DatesAsText():
+	case name == listedTimestamp && m.takesMillis(f.column):
 		return finerThan(m.timestampUnit, time.Millisecond)
 	case name == listedTimestamp:
 		return finerThan(m.timestampUnit, time.Microsecond)
@@ -213,13 +229,10 @@ func (m mapper) encodingLossTest(f *field) func(any) bool {
 // sqliteRoundingTest returns the test for a declared type, from which SQLite derives the column's affinity. A column with a
 // numeric affinity stores a number as a 64-bit integer or as a double. For a text or blob affinity, the result is nil.
 func sqliteRoundingTest(declared string) func(any) bool {
-	has := func(parts ...string) bool {
-		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(declared, part) })
-	}
-	if !has("int") && (declared == "" || has("char", "clob", "text", "blob")) {
+	isNumeric, keepsIntegers := sqliteAffinity(declared)
+	if !isNumeric {
 		return nil
 	}
-	keepsIntegers := has("int") || !has("real", "floa", "doub") //nolint:misspell // a rule of SQLite
 	rounds := floatTest(64)
 	return func(v any) bool {
 		switch v := v.(type) {
@@ -231,6 +244,16 @@ func sqliteRoundingTest(declared string) func(any) bool {
 		}
 		return false
 	}
+}
+
+// sqliteAffinity reports whether a column of a declared type converts a text to a number, and whether that can be an
+// integer.
+func sqliteAffinity(declared string) (isNumeric, keepsIntegers bool) {
+	has := func(parts ...string) bool {
+		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(declared, part) })
+	}
+	isNumeric = has("int") || declared != "" && !has("char", "clob", "text", "blob")
+	return isNumeric, has("int") || !has("real", "floa", "doub") //nolint:misspell // a rule of SQLite
 }
 
 // anyElement applies the test for a number or a time to the elements of an array literal.

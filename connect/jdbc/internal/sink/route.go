@@ -47,8 +47,10 @@ func (s *sink) newRoute(record *connect.SinkRecord, e event) *route {
 		envelope, _ := rowchange.ReadEnvelope(cdc.Values{}, &fields) // it has the source even with an error
 		r.source = envelope.Source
 		r.owner = ownerText(r.source.TableID())
-	// A transform has removed the envelope, but the names of the schemas still show a captured row.
-	case e.row != nil && record.KeySchema != nil && rowchange.IsRowSchema(record.KeySchema.Name, e.row.Schema.Name):
+	// A transform has removed the envelope, but the names of the schemas still show a captured row. A sink that truncates
+	// needs a source for every row, so that a truncate event spares the rows of other topics.
+	case s.truncates,
+		e.row != nil && record.KeySchema != nil && rowchange.IsRowSchema(record.KeySchema.Name, e.row.Schema.Name):
 		r.source.Table = record.Origin.Topic // an unwrapped row does not name its table
 		r.owner = ownerText(r.source.TableID())
 	}
@@ -91,4 +93,9 @@ func (r *route) fits(block *connect.Struct) bool {
 		}
 	}
 	return true
+}
+
+// isUnwrapped reports whether the last value of a topic was a row without an envelope.
+func (s *sink) isUnwrapped(topic string) bool {
+	return s.routes[topic] != nil && s.routes[topic].block == nil
 }

@@ -129,6 +129,7 @@ func (s *sink) bind(ctx context.Context, id shapeID, sh *shape) error {
 	if err != nil {
 		return err
 	}
+	untyped := sh.takeUntyped()
 	table, err := s.ensureTable(ctx, tableID, sh, id.op)
 	// There is no table for a delete or a truncation that precedes the first row. The shape then has no statement.
 	if err != nil || table == nil {
@@ -147,6 +148,7 @@ func (s *sink) bind(ctx context.Context, id shapeID, sh *shape) error {
 	if sh.otherKey {
 		return nil
 	}
+	s.restoreUntyped(sh, untyped)
 	return s.bindColumns(id, sh)
 }
 

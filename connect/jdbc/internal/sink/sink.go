@@ -54,7 +54,7 @@ func connector(
 	def connect.ConfigDef, prefix string, parse func(connect.Config) (*settings, []connect.Problem),
 ) connect.Connector {
 	return connect.Connector{
-		EarlierDefaults: append(database.EarlierDefaults(prefix), badrecord.EarlierStandIns()),
+		EarlierDefaults: append(database.EarlierDefaults(prefix), earlierDefaults(parse)...),
 		Config:          def,
 		PluginDefaults:  connect.KeepNulls(),
 		Sink: func(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
@@ -98,6 +98,7 @@ type sink struct {
 	catalog
 	headerSchema *connect.Schema // of the last record, if the key is in the headers
 	documentRow  *connect.Schema
+	inferred     inferredSchemas
 
 	rejected map[*connect.SinkRecord]bool // in this Put, so that a retry rejects no record twice
 	warnings warnings
@@ -126,6 +127,7 @@ func newSink(cfg *settings, env connect.Env, task connect.SinkTask) *sink {
 		task:        task,
 		losses:      badrecord.NewLosses(task),
 		documentRow: documentSchema(),
+		inferred:    inferredSchemas{},
 		keyScans:    map[connect.TopicPartition]*keyScan{},
 		rounded:     map[roundingID]bool{},
 	}
@@ -290,14 +292,18 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 
 // transact begins a transaction and writes the changes. It returns the changes that it has applied or rejected.
 func (s *sink) transact(ctx context.Context, changes []change, mode mode) ([]change, error) {
-	var writing map[string][]*change
+	partitions, err := s.partitionsToTrack(ctx, changes)
+	if err != nil {
+		return nil, err
+	}
 	// An upsert or a truncation can destroy the rows of another source table that shares the target. The sink therefore
 	// tracks the sources of each target in its own table, stateTable.
-	if s.op == database.Upsert || s.truncates {
-		writing = firstOfEachSource(changes)
+	tracksSources := s.op == database.Upsert || s.truncates
+	if tracksSources {
+		isCaptured := slices.ContainsFunc(changes, func(c change) bool { return c.route.hasSource() })
 		// A sink that is not meant to create tables creates stateTable only if it could otherwise lose rows or be
 		// stuck.
-		create := (len(writing) > 0 || s.replica) && (s.create || s.replica || s.truncates || mode != batched)
+		create := (isCaptured || s.replica) && (s.create || s.replica || s.truncates || mode != batched)
 		if err := s.openState(ctx, create); err != nil {
 			return nil, err
 		}
@@ -307,6 +313,13 @@ func (s *sink) transact(ctx context.Context, changes []change, mode mode) ([]cha
 	if err := s.begin(ctx, mode == isolatingDeferred); err != nil {
 		return nil, err
 	}
+	if changes, err = s.dropWritten(ctx, partitions, changes); err != nil {
+		return nil, err
+	}
+	var writing map[string][]*change
+	if tracksSources {
+		writing = firstOfEachSource(changes)
+	}
 	anyShared, err := s.lockSources(ctx, writing)
 	if err == nil {
 		// Find the rows that wait in stateTable for a unique conflict to end, because these changes may replace them.
@@ -314,11 +327,15 @@ func (s *sink) transact(ctx context.Context, changes []change, mode mode) ([]cha
 	}
 	switch {
 	case err != nil:
-		return nil, err
-	case anyShared:
-		return s.applyShared(ctx, changes, mode)
+	case anyShared || s.truncates && slices.ContainsFunc(changes, isTruncationCopy):
+		changes, err = s.applyShared(ctx, changes, mode)
+	default:
+		err = s.apply(ctx, changes, mode)
 	}
-	return changes, s.apply(ctx, changes, mode)
+	if err != nil {
+		return nil, err
+	}
+	return changes, s.storeProgress(ctx, partitions)
 }
 
 // begin starts a transaction. With immediate, PostgreSQL checks deferred constraints after each statement.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 	rowchange "ottla.dev/ottla/internal/data/change"
@@ -144,10 +143,9 @@ func (s *sink) ensureSources(ctx context.Context, scopes []string) error {
 	}
 	rows := make([]string, len(scopes))
 	for i, scope := range scopes {
-		rows[i] = fmt.Sprintf("('%s', '%s', '')", kindSources, scope)
+		rows[i] = entryKey(kindSources, scope, "")
 	}
-	return stateError(s.conn.Exec(ctx, fmt.Sprintf("INSERT INTO %s (kind, scope, id) VALUES %s %s",
-		s.conn.QuoteTable(s.stateID()), strings.Join(rows, ", "), s.unlessDuplicate())))
+	return s.ensureEntries(ctx, rows)
 }
 
 // addSources adds the sources of some changes to the locked entry of their target.

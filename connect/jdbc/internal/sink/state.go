@@ -30,6 +30,9 @@ const (
 	kindOwner   = "owner"   // the source of a row in a target that has several; see owners.go
 	kindWaiting = "waiting" // a row that conflicts with another row; see waiting.go
 	kindMoved   = "moved"   // the values of a row whose key has changed; see moved.go
+
+	kindOffset    = "offset"    // how far a connector has inserted a partition; see once.go
+	kindTruncated = "truncated" // the time of the last truncate event that has emptied a target; see truncate.go
 )
 
 // stateBatch limits the entries in one statement.
@@ -37,7 +40,7 @@ const stateBatch = 1000
 
 // An entry is a row of stateTable.
 type entry struct {
-	target  string // the qualified name of the target table
+	target  string // the qualified name of the target table, or for kindOffset the name of the connector
 	id      string // a digest of a row's key or of a key change; empty for kindSources
 	content string
 }
@@ -48,6 +51,7 @@ type stateAccess struct {
 	err   error // why the sink cannot create or use the table
 
 	upsert, remove *database.Statement
+	added          map[string]bool // the keys that lockEntries has ensured; a rollback discards the catalog
 }
 
 // digest returns a short ID that needs no escapes in SQL, and that no collation takes for another ID.
@@ -139,6 +143,7 @@ func (s *sink) newStateAccess() stateAccess {
 	columns = append(columns, database.Binding{Column: "written", Expr: s.pick("?::bigint", "?", "?")})
 	return stateAccess{
 		ready:  true,
+		added:  map[string]bool{},
 		upsert: &database.Statement{Op: database.Upsert, Table: s.stateID(), Columns: columns, Keys: keys},
 		remove: &database.Statement{Op: database.Delete, Table: s.stateID(), Columns: columns[:keys], Keys: keys},
 	}
@@ -167,6 +172,39 @@ func (s *sink) readEntries(ctx context.Context, kind, target, lock string, ids .
 		}
 	}
 	return contents, nil
+}
+
+// lockEntries is readEntries with exclusive locks. It first adds the missing entries without a content, because only a
+// row that exists can be locked.
+func (s *sink) lockEntries(ctx context.Context, kind, target string, ids ...string) (map[string]string, error) {
+	slices.Sort(ids) // so that all tasks lock them in the same order
+	var rows []string
+	for _, id := range ids {
+		if row := entryKey(kind, digest(target), id); !s.state.added[row] {
+			rows = append(rows, row)
+		}
+	}
+	if err := s.ensureEntries(ctx, rows); err != nil {
+		return nil, err
+	}
+	for _, row := range rows {
+		s.state.added[row] = true
+	}
+	return s.readEntries(ctx, kind, target, s.forUpdate(), ids...)
+}
+
+// entryKey returns the primary key of an entry as a row of VALUES.
+func entryKey(kind, scope, id string) string {
+	return fmt.Sprintf("('%s', '%s', '%s')", kind, scope, id)
+}
+
+// ensureEntries adds the entries with some results of entryKey, unless they exist.
+func (s *sink) ensureEntries(ctx context.Context, keys []string) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	return stateError(s.conn.Exec(ctx, fmt.Sprintf("INSERT INTO %s (kind, scope, id) VALUES %s %s",
+		s.conn.QuoteTable(s.stateID()), strings.Join(keys, ", "), s.unlessDuplicate())))
 }
 
 // writeEntries adds or replaces entries, and deletes each entry without content.

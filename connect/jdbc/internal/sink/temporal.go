@@ -28,12 +28,21 @@ const (
 // temporalEncoder returns the encoder for a date, a time or a duration, and nil for any other schema. It also returns
 // nil for Debezium's integers in an integer column, which are written unchanged.
 func (m mapper) temporalEncoder(schema *connect.Schema, column *database.Column) encoder {
-	// semantic strips the prefix "io.debezium.", so "time.Time" below is Debezium's type and not Go's. In Confluent's
-	// sink it returns "", and Debezium's types are written as plain numbers and strings.
+	// semantic strips the prefix "io.debezium.", so "time.Time" below is Debezium's type and not Go's.
 	name := cmp.Or(m.semantic(schema), schema.Name)
-	e := m.logicalEncoder(name)
+	e := m.logicalEncoder(name, column)
 	if e != nil || !strings.HasPrefix(name, "time.") || isInteger(column.Type) && schema.Type != connect.TypeString {
 		return e
+	}
+	if !m.debezium {
+		// Confluent's own sink creates text columns for Debezium's ISO 8601, and its calendar is for Connect's types.
+		if schema.Type == connect.TypeString && isText(column.Type) {
+			return nil
+		}
+		own := *m.settings
+		own.julian = false
+		own.dateZone = time.UTC
+		m = mapper{&own}
 	}
 	ofInteger := func(f func(int64) (any, error)) encoder {
 		return func(v any) (any, error) {
@@ -70,13 +79,12 @@ func (m mapper) temporalEncoder(schema *connect.Schema, column *database.Column)
 // logicalEncoder returns the encoder for Kafka Connect's Date, Time and Timestamp, and for listedTimestamp. That is the
 // sink's own schema name for a field that the user has declared a time since 1970 in timestamp.fields.list. It returns
 // nil for any other name.
-func (m mapper) logicalEncoder(name string) encoder {
+func (m mapper) logicalEncoder(name string, column *database.Column) encoder {
 	zone := m.zone
 	if m.debezium { // Debezium's sink writes these types without converting them to a zone
 		zone = time.UTC
 	}
-	// SQLite's Java driver stores milliseconds.
-	asMillis := m.target.Dialect == database.SQLite && !m.debezium && !m.target.DatesAsText()
+	asMillis := !m.debezium && m.takesMillis(column)
 	instant := func(format func(time.Time) any) encoder {
 		return typed(func(t time.Time) (any, error) {
 			if asMillis {
@@ -114,6 +122,13 @@ func (m mapper) logicalEncoder(name string) encoder {
 		}
 	}
 	return nil
+}
+
+// takesMillis reports whether a column of SQLite gets times as milliseconds, as from SQLite's Java driver. The columns
+// that the sink has created with a time type get text instead.
+func (m mapper) takesMillis(column *database.Column) bool {
+	isOwn := column.Managed && timeKindOfColumn(column) != notTime
+	return m.target.Dialect == database.SQLite && !m.target.DatesAsText() && !isOwn
 }
 
 // isoEncoder returns the encoder of one of Debezium's types in ISO 8601, or nil.

@@ -14,7 +14,7 @@ import (
 )
 
 // This file chooses the SQL types of the columns that the sink creates. Confluent's sink goes by the Connect type
-// alone, so a UUID becomes text. Debezium's sink also knows Debezium's named ("semantic") types and the source's column
+// alone, apart from times and decimals, so a UUID becomes text. Debezium's sink also knows all named ("semantic") types and the source's column
 // types, so in PostgreSQL the same field becomes a uuid. Each new column gets a comment that marks it as the sink's
 // own, and schema evolution later alters only marked columns.
 
@@ -26,14 +26,23 @@ type mapper struct{ *settings }
 // listedTimestamp names the schema of a field in timestamp.fields.list.
 const listedTimestamp = "timestamp.fields.list"
 
-// semantic returns the name of a Debezium type without its prefix, such as "time.Date". It is
-// empty for Confluent's sink, which writes such types as their physical type.
+// semantic returns the name of a Debezium type without its prefix, such as "time.Date". Confluent's sink knows only
+// the types whose physical form, such as a number of days, is of no use in a table.
 func (m mapper) semantic(schema *connect.Schema) string {
-	if name, ok := strings.CutPrefix(schema.Name, "io.debezium."); ok && m.debezium {
+	name, ok := strings.CutPrefix(schema.Name, "io.debezium.")
+	if ok && (m.debezium || m.exactTypes && (strings.HasPrefix(name, "time.") || name == "data.VariableScaleDecimal")) {
 		return name
 	}
 	return ""
 }
+
+// sqliteDecimal is the type of a column for decimals that a double may not hold. SQLite would convert them to doubles
+// in any numeric column, and compare all of them as text in a text column. With BLOB in its type, a column converts
+// nothing, so the sink stores a number where that is exact, and otherwise a text.
+const sqliteDecimal = "BLOB DECIMAL"
+
+// mysqlMaxScale is the most digits that a decimal of MySQL has after the point.
+const mysqlMaxScale = 30
 
 // mysqlMark ends the definition of a column that the sink may alter.
 const mysqlMark = " COMMENT '" + database.ManagedMark + "'"
@@ -41,14 +50,28 @@ const mysqlMark = " COMMENT '" + database.ManagedMark + "'"
 // columnType returns the type of a new column, or "" if there is none.
 func (m mapper) columnType(schema *connect.Schema, isKey bool) string {
 	// Rounding could merge different keys, and a replica (ottla.replica=true) must equal its source.
-	needsAllDigits := isKey || m.replica
+	needsAllDigits := m.exactTypes || isKey || m.replica
 	switch {
-	case !m.debezium:
+	case m.exactTypes && m.target.Dialect == database.SQLite && m.mayExceedDouble(schema):
+		return sqliteDecimal
+	case schema.Name == nestedName:
+		return m.jsonType()
+	case !m.debezium && m.semantic(schema) == "":
 		return m.confluentType(schema, isKey)
 	case needsAllDigits && m.target.Dialect == database.MySQL && m.semantic(schema) == "data.VariableScaleDecimal":
 		return "decimal(65,30)" // a double has only 15 digits
 	}
 	return m.debeziumType(schema, isKey)
+}
+
+// jsonType returns the type of a column for nested values. Unlike json, PostgreSQL's jsonb can be compared.
+func (m mapper) jsonType() string { return m.pick("jsonb", "json", "JSON") }
+
+// mayExceedDouble reports whether a schema is that of decimals that can have more digits than a double.
+func (m mapper) mayExceedDouble(schema *connect.Schema) bool {
+	precision, _ := strconv.Atoi(schema.Parameter("connect.decimal.precision"))
+	return m.semantic(schema) == "data.VariableScaleDecimal" ||
+		schema.Name == connect.DecimalName && (precision <= 0 || precision > doubleDigits)
 }
 
 // columnRole is what a new column is for.
@@ -89,7 +112,7 @@ func (m mapper) defaultClause(f field, sqlType string) (string, error) {
 	}
 	d := m.target.Dialect
 	base, _, _ := strings.Cut(strings.ToLower(sqlType), "(")
-	c, err := m.codec(f.schema, &database.Column{Type: base, FullType: sqlType})
+	c, err := m.codec(f.schema, &database.Column{Type: base, FullType: sqlType, Managed: true})
 	var value any
 	if err == nil {
 		value, err = c.encode(f.schema.Default)
@@ -122,9 +145,11 @@ func mysqlKeyCollation(sqlType, collation string) string {
 	return ""
 }
 
+// isCapturedRow recognizes the structs before and after of an envelope. In Protobuf, their name lacks its package.
+func isCapturedRow(schema *connect.Schema) bool { return strings.HasSuffix("."+schema.Name, ".Value") }
+
 func (m mapper) unsupported(schema *connect.Schema) error {
-	// Debezium gives this name to the structs before and after in an envelope.
-	if strings.HasSuffix(schema.Name, ".Value") && !m.debezium {
+	if isCapturedRow(schema) && !m.debezium {
 		return errors.New(
 			"the record seems to be a change event; use the transform io.debezium.transforms.ExtractNewRecordState, " +
 				"or the connector io.debezium.connector.jdbc.JdbcSinkConnector")
@@ -136,19 +161,26 @@ func (m mapper) unsupported(schema *connect.Schema) error {
 
 // confluentType returns the column type for a schema in Confluent's sink, or "" if there is none.
 func (m mapper) confluentType(schema *connect.Schema, isKey bool) string {
+	// The exact value beside a Time or a Timestamp can have microseconds, which SQLite's milliseconds do not hold.
+	fraction := "(6)"
+	inSQLite := strings.ToUpper
+	if !m.exactTypes {
+		fraction = "(3)"
+		inSQLite = func(string) string { return "NUMERIC" }
+	}
 	switch schema.Name {
 	case connect.DecimalName:
 		scale, _ := strconv.Atoi(schema.Parameter("scale"))
 		// MySQL allows at most 65 digits, 30 of them after the point.
-		return m.pick("numeric", fmt.Sprintf("decimal(65,%d)", min(max(scale, 0), 30)), "NUMERIC")
+		return m.pick("numeric", fmt.Sprintf("decimal(65,%d)", min(max(scale, 0), mysqlMaxScale)), "NUMERIC")
 	case connect.DateName:
-		return m.pick("date", "date", "NUMERIC")
+		return m.pick("date", "date", inSQLite("date"))
 	case connect.TimeName:
-		return m.pick("time", "time(3)", "NUMERIC")
+		return m.pick("time", "time"+fraction, inSQLite("time"))
 	case connect.TimestampName:
-		return m.pick("timestamp", "datetime(3)", "NUMERIC")
+		return m.pick("timestamp", "datetime"+fraction, inSQLite("timestamp"))
 	case listedTimestamp:
-		return m.pick("timestamp", "datetime(6)", "NUMERIC")
+		return m.pick("timestamp", "datetime(6)", inSQLite("timestamp"))
 	}
 	switch schema.Type {
 	case connect.TypeInt8:
@@ -173,8 +205,17 @@ func (m mapper) confluentType(schema *connect.Schema, isKey bool) string {
 	case connect.TypeBytes:
 		return m.pick("bytea", "varbinary(1024)", "BLOB")
 	case connect.TypeArray:
-		if element := m.confluentType(schema.Value, false); element != "" {
-			return m.pick(element+"[]", "", "")
+		element := m.columnType(schema.Value, false)
+		if element == "" || element == m.jsonType() {
+			return element
+		}
+		return m.pick(element+"[]", m.jsonType(), m.jsonType())
+	case connect.TypeMap:
+		return m.jsonType()
+	case connect.TypeStruct:
+		// The row of a change event gets an error with a better remedy.
+		if !isCapturedRow(schema) {
+			return m.jsonType()
 		}
 	}
 	return ""
@@ -246,7 +287,9 @@ func (m mapper) debeziumType(schema *connect.Schema, isKey bool) string {
 				Value: name,
 			})
 		}
-		if element := m.debeziumType(items, false); element != "" {
+		if element := m.debeziumType(items, false); items.Type == connect.TypeStruct && element == m.jsonType() {
+			return element
+		} else if element != "" {
 			return m.pick(element+"[]", "json", "TEXT")
 		}
 		return ""

@@ -30,9 +30,9 @@ func TestEachSchemaHasAColumnTypeInEachDialect(t *testing.T) {
 		"boolean":   {false, required(connect.TypeBoolean), "boolean", "tinyint", "INTEGER"},
 		"bytes":     {false, required(connect.TypeBytes), "bytea", "varbinary(1024)", "BLOB"},
 		"decimal":   {false, money, "numeric", "decimal(65,2)", "NUMERIC"},
-		"timestamp": {false, connect.TimestampSchema(), "timestamp", "datetime(3)", "NUMERIC"},
-		"array":     {false, integers, "integer[]", "", ""},
-		"struct":    {false, required(connect.TypeStruct), "", "", ""},
+		"timestamp": {false, connect.TimestampSchema(), "timestamp", "datetime(6)", "TIMESTAMP"},
+		"array":     {false, integers, "integer[]", "json", "JSON"},
+		"struct":    {false, required(connect.TypeStruct), "jsonb", "json", "JSON"},
 		"UUID":      {false, uuid, "text", "text", "TEXT"},
 
 		"Debezium's decimal":         {true, money, "decimal(8,2)", "decimal(8,2)", "decimal(8,2)"},

@@ -176,7 +176,7 @@ func (v *verification) adder(ctx context.Context) func(*connect.SinkRecord) erro
 // leaves rows that the source lacks, which counts as correct only if the config explicitly asks for it.
 func (v *verification) expectedEvent(r *connect.SinkRecord) (_ event, ok bool, _ error) {
 	if r.Value == nil {
-		return event{op: database.Delete}, v.keyMode == keyKey && r.Key != nil && !v.keepsDeleted(), nil
+		return event{op: database.Delete}, v.identifiesRow(r) && r.Key != nil && !v.keepsDeleted(), nil
 	}
 	e, ok, err := v.event(r)
 	switch {

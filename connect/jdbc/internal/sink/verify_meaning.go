@@ -298,7 +298,7 @@ func (m mapper) timeMeaning(schema *connect.Schema, column *database.Column) mea
 	own := m.ownUnit(name)
 	// Without a stated unit, a number in the table counts the field's own unit. Confluent's sink writes milliseconds.
 	unit := cmp.Or(m.unitOf(column), own)
-	if !m.debezium {
+	if !m.debezium && m.semantic(schema) == "" {
 		unit = cmp.Or(m.unitOf(column), time.Millisecond)
 	}
 	isTimeColumn := timeKindOfColumn(column) != notTime && m.target.Dialect != database.SQLite

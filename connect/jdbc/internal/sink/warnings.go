@@ -15,7 +15,7 @@ import (
 )
 
 // The task's status has two kinds of warnings. A condition, such as a column that cannot be widened, is kept only in
-// memory, because the next task meets it again. A loss, such as a skipped delete, shows in no later record, so its
+// memory, because the next task meets it again. A loss, such as a skipped update, shows in no later record, so its
 // warning must be stored, or a restart would make the table look correct.
 //
 // The worker stores the warning for a skipped record with the record's offset. That is not enough for the old rows of
@@ -26,7 +26,6 @@ import (
 // The kinds of the warnings that are stored with an offset.
 const (
 	lossCascade   = "cascade"   // a foreign key may have deleted rows that the source has
-	lossDelete    = "delete"    // a delete was skipped
 	lossDropped   = "dropped"   // the table was missing, and lacks earlier rows
 	lossOldRows   = "oldrows"   // old rows may have a wrong value in an added column
 	lossUnfilled  = "unfilled"  // old rows have null in an added required column
