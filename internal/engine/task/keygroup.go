@@ -116,13 +116,28 @@ func (t *Task) openKeyGroups() error {
 	return nil
 }
 
+// skipPlaced returns the number of first records that need no further test. After a few keys only one partitioner is left,
+// so this loop is what an ordinary record costs.
+func (g *KeyGroup) skipPlaced(in *input, partition int32, batch []topology.Record) int {
+	if g.Fitting() != Murmur2 {
+		return 0
+	}
+	count := in.topic.Partitions
+	for i := range batch {
+		if keyhash.Murmur2(in.spec.HashedPart(batch[i].Key), count) != partition {
+			return i
+		}
+	}
+	return len(batch)
+}
+
 // checkKeys fails if a record of a batch is not in the partition that has the other records of its key.
 func (t *Task) checkKeys(in *input, batch []topology.Record) error {
 	g := in.keyGroup
 	if g == nil || g.Fitting() == 0 {
 		return nil
 	}
-	for i := range batch {
+	for i := g.skipPlaced(in, t.cfg.Partition, batch); i < len(batch); i++ {
 		key := in.spec.HashedPart(batch[i].Key)
 		among := g.Fitting()
 		if len(key) == 0 || g.placing(among, key, t.cfg.Partition, in.topic.Partitions) == among {
