@@ -330,3 +330,27 @@ func TestTheNewestKeysStopAnUntestedJoin(t *testing.T) {
 	cfg.AcceptChanges = nil
 	mentions(t, c.try(join, cfg, 0), "not partitioned by key")
 }
+
+// The task of a store may not have committed yet when another instance starts, or when the first starts again.
+func TestANewTopicOfAMergeIsAcceptedBeforeItsStoreCommits(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "l", "r")
+	c.produce("l", time.Time{}, numbered(10, 10))
+	c.produce("r", time.Time{}, numbered(10, 10))
+	count := func(s streams.Stream[string, string]) { streams.GroupBy(s, "g", letter).Count("s") }
+	merged := func(b builder) { count(left(b).Merge(right(b))) }
+	cfg := c.config()
+	must(t, c.try(func(b builder) { count(left(b)) }, cfg, 20))
+	admin := kadm.NewClient(c.client)
+	before, err := admin.FetchOffsets(t.Context(), cfg.ID)
+	must(t, err)
+	must(t, c.try(merged, cfg, 20))
+
+	before.KeepFunc(func(o kadm.OffsetResponse) bool { return o.Topic != "l" })
+	wait.Until(c, "the former offsets of the store's tasks", func() bool {
+		return admin.CommitAllOffsets(t.Context(), cfg.ID, before.Offsets()) == nil
+	})
+	if err := c.try(merged, cfg, 0); err != nil && strings.Contains(err.Error(), "has changed") {
+		t.Error(err)
+	}
+}

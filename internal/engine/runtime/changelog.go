@@ -54,11 +54,15 @@ func (w *worker) locateEnd(
 	return end, err
 }
 
-// note is called with each changelog record during a restore, and looks for the record that appears to be lost.
-func (e *changelogEnd) note(r *topology.Record) {
-	if e.truncation != nil && r.Offset == e.Offset-1 {
-		e.restored = true
+// note is called with each changelog record during a restore, and looks for the records that appear to be lost.
+//
+// Compaction may have removed the last of them, if that was a tombstone. With transactions, any of them disproves the
+// loss: a task that had committed a record in its place would have committed another end too.
+func (e *changelogEnd) note(r *topology.Record, transactional bool) {
+	if e.truncation == nil || r.Offset >= e.Offset {
+		return
 	}
+	e.restored = e.restored || r.Offset == e.Offset-1 || transactional && r.Offset >= e.truncation.Divergence
 }
 
 // advanceEnds updates the ends of a task's changelogs from the producer, which must have been flushed. It returns the

@@ -91,7 +91,7 @@ func (p *preflight) changeOfLineage(c *topology.Contents, stored [][]byte) (foun
 		for _, feed := range c.Lineage {
 			if slices.ContainsFunc(old, func(b []byte) bool { return bytes.Equal(b, feed.Describe()) }) {
 				kept++
-			} else if hasProcessed(p.committed, feed.Topic) {
+			} else if hasProcessed(p.committed, feed.Topic) && !p.wasReadFor(c, feed) {
 				found.What = fmt.Sprintf("it was computed with other steps between topic %q and it", feed.Topic)
 			}
 		}
@@ -100,6 +100,27 @@ func (p *preflight) changeOfLineage(c *topology.Contents, stored [][]byte) (foun
 		}
 	}
 	return found
+}
+
+// wasReadFor reports whether the tasks of a feed's topic have already run with that feed of a store.
+func (p *preflight) wasReadFor(c *topology.Contents, feed topology.Feed) bool {
+	var inputs []int // a task keeps its descriptions in the offsets of only one input
+	for _, sub := range p.plan.Subs {
+		if slices.Contains(sub.Inputs, p.plan.Index(feed.Topic)) {
+			inputs = sub.Inputs
+		}
+	}
+	for id, position := range p.committed {
+		if !slices.Contains(inputs, p.plan.Index(id.topic)) {
+			continue
+		}
+		for stored := range slices.Chunk(task.Descriptions(position.Metadata)[c.LineageID()], topology.FeedSize) {
+			if bytes.Equal(stored, feed.Describe()) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // acceptanceOf returns the entry of Config.AcceptChanges for some contents. It has a checksum of the new description,

@@ -149,7 +149,7 @@ func (w *worker) openStores(s *slot) error {
 		rs := w.newRestorer(w.fetcher, store, topic, s.location.changelogs[i:i+1])
 		var buf []byte
 		rs.apply = func(r *topology.Record) error {
-			s.location.ends[i].note(r)
+			s.location.ends[i].note(r, !w.cfg.AtLeastOnce)
 			return task.Restore(spec, store, r, &buf)
 		}
 		rs.expired = spec.Expired

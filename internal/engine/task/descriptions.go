@@ -30,13 +30,15 @@ func (t *Task) describe() {
 	stored := t.state.descriptions
 	removed := decodeDescriptions(stored)
 	delete(removed, removedID)
-	var own []*topology.Contents
+	var own, fed []*topology.Contents
 	for i := range t.cfg.Layout.Topology.Contents {
 		c := &t.cfg.Layout.Topology.Contents[i]
 		delete(removed, c.ID())
 		delete(removed, c.LineageID())
 		if t.layout.Writes(t.cfg.Layout.TopicOf(c)) {
 			own = append(own, c)
+		} else if slices.ContainsFunc(c.Lineage, t.reads) {
+			fed = append(fed, c)
 		}
 	}
 
@@ -69,13 +71,22 @@ func (t *Task) describe() {
 	if len(absent) > 0 {
 		full = appendDescription(full, removedID, absent)
 	}
-	full = appendLineages(full, own)
+	// The tasks of a store may commit long after this task has begun to read a new topic for it. Until then, only the
+	// lineage here shows that the store gets all records of that topic.
+	full = appendLineages(appendLineages(full, own), fed)
 	t.state.descriptions = full
 	t.state.briefDescriptions = brief
 
 	// A task without new input would keep the descriptions of the previous deployment, or have none at all.
 	hasCommitted := slices.ContainsFunc(t.cfg.Positions, func(p Position) bool { return IsOwn(p.Metadata) })
 	t.changed = t.changed || hasCommitted && !bytes.Equal(stored, full)
+}
+
+// reads reports whether the topic of a feed is an input of the task.
+func (t *Task) reads(f topology.Feed) bool {
+	return slices.ContainsFunc(t.spec.Inputs, func(in topology.Input) bool {
+		return !in.Internal && in.Topic == f.Topic
+	})
 }
 
 // appendLineages appends the lineages of some stores, as far as there is space.
