@@ -24,8 +24,12 @@ type eventGuard[V any] struct {
 	topic   string
 	values  Serde[V]
 	untyped Serde[any]
-	// placeholders has the forms of the placeholder that are searched for: text, and bytes in JSON.
+	// placeholders has the forms of the placeholder that are searched for: its text from a rare letter on, and its bytes
+	// in JSON.
 	placeholders [2][]byte
+
+	// readsStandIns is set if the serde does not replace stand-ins with their exact values.
+	readsStandIns bool
 
 	started bool // the first value has been tested
 	// marked is set if the rows have a mark of their operation, for which V has no field. deleted is set after such a
@@ -43,8 +47,10 @@ func inspectEvents[V any](topic string, values Serde[V]) graph.Inspector {
 		if s, ok := values.(interface{ Untyped() Serde[any] }); ok {
 			g.untyped = s.Untyped()
 		}
-		g.placeholders[0] = []byte(change.DefaultPlaceholder)
-		g.placeholders[1] = base64.StdEncoding.AppendEncode(nil, g.placeholders[0])
+		_, isExact := values.(interface{ ReadsExactValues() })
+		g.readsStandIns = !isExact
+		text := []byte(change.DefaultPlaceholder)
+		g.placeholders = [...][]byte{text[bytes.IndexByte(text, 'z'):], base64.StdEncoding.AppendEncode(nil, text)}
 		return g.testAll
 	}
 }
@@ -68,7 +74,9 @@ func (g *eventGuard[V]) test(r *topology.Record) string {
 		return ""
 	case g.deleted:
 		return "the previous record marks its row as deleted and has no tombstone, so the table would keep the row"
-	case g.hasPlaceholder(r.Value) && g.readsPlaceholder(r):
+	case len(r.Headers) > 0 && g.readsStandIns && g.hasStandIn(r):
+		return "a field has a stand-in for a value that its schema cannot hold, such as NaN"
+	case g.hasPlaceholder(r.Value) && g.hasPlaceholder(g.asProgramSees(r)):
 		return "an update has a placeholder for an unchanged large (TOAST) value, which would replace that value"
 	case g.started && r.Key != nil && !g.marked:
 		return ""
@@ -102,17 +110,42 @@ func (g *eventGuard[V]) testOperation(r *topology.Record) string {
 }
 
 func (g *eventGuard[V]) hasPlaceholder(data []byte) bool {
-	return bytes.Contains(data, g.placeholders[0]) || bytes.Contains(data, g.placeholders[1])
+	return containsRare(data, g.placeholders[0]) || containsRare(data, g.placeholders[1])
 }
 
-// readsPlaceholder reports whether the program's type has a field for the column with the placeholder.
-func (g *eventGuard[V]) readsPlaceholder(r *topology.Record) bool {
-	var v V
-	if decodePart(g.values, r, false, &v) != nil {
+// containsRare is bytes.Contains for a text whose first byte is rare. It is several times as fast on short data.
+func containsRare(data, text []byte) bool {
+	for len(data) >= len(text) {
+		i := bytes.IndexByte(data, text[0])
+		if i < 0 || bytes.HasPrefix(data[i:], text) {
+			return i >= 0
+		}
+		data = data[i+1:]
+	}
+	return false
+}
+
+// hasStandIn reports whether the program's type has a field whose true value is in the record's change.ExactHeader.
+func (g *eventGuard[V]) hasStandIn(r *topology.Record) bool {
+	i := slices.IndexFunc(r.Headers, func(h topology.Header) bool { return h.Key == change.ExactHeader })
+	if i < 0 {
 		return false
 	}
+	all, _ := change.ParseExacts(r.Headers[i].Value)
+	text := strings.ToLower(string(g.asProgramSees(r)))
+	return slices.ContainsFunc(all, func(e change.Exact) bool {
+		return !e.Equivalent && strings.Contains(text, `"`+strings.ToLower(e.Path[len(e.Path)-1])+`":`)
+	})
+}
+
+// asProgramSees returns the JSON of the fields that the program's type takes from a record.
+func (g *eventGuard[V]) asProgramSees(r *topology.Record) []byte {
+	var v V
+	if decodePart(g.values, r, false, &v) != nil {
+		return nil
+	}
 	text, _ := json.Marshal(&v)
-	return g.hasPlaceholder(text)
+	return text
 }
 
 // lacksFields reports whether V is a struct that package encoding/json fills, and has no field with one of the names.

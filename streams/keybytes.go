@@ -136,17 +136,22 @@ func inspectKeys[K any](k keyBytes, serde Serde[K]) graph.Inspector {
 		if at == "" && len(t.meetings) == 0 || run.Accepts(t.topic+":keys") {
 			return nil
 		}
-		const interval = 256 // the number of first keys that are tested, and the distance between later ones
-		var count int
+		const (
+			firstKeys = 256
+			interval  = 4096 // between the later keys that are tested
+		)
+		tested := 0
+		next := 0 // the index of the next key to test, counted from the start of the batch
 		return func(records []topology.Record) error {
-			for i := range records {
-				if count++; count > interval && count%interval != 0 {
-					continue
-				}
-				if err := testKey(t, at, serde, &records[i]); err != nil {
+			for ; next < len(records); next++ {
+				if err := testKey(t, at, serde, &records[next]); err != nil {
 					return err
 				}
+				if tested++; tested >= firstKeys {
+					next += interval
+				}
 			}
+			next -= len(records)
 			return nil
 		}
 	}

@@ -274,12 +274,10 @@ func globalRows[K, V any](b *Builder, topic Topic[K, V], src *rows.Source) Globa
 	topic.Value = globalValues[V]{JSON[V]()}
 	// The store has the JSON of the fields. Under another name, it is loaded again after their types have changed.
 	name := fmt.Sprintf("%s-rows-%08x", topic.Name, src.Checksum)
-	if src.Check != nil {
-		// The application's offsets say nothing about this instance's copy.
-		b.graph().AddCheck(func(ctx context.Context, client *kgo.Client, _ string) error {
-			return src.Check(ctx, client, "")
-		})
-	}
+	// The application's offsets say nothing about this instance's copy.
+	b.graph().AddCheck(func(ctx context.Context, client *kgo.Client, _ string) error {
+		return src.Check(ctx, client, "")
+	})
 	b.graph().AddGlobal(topology.Global{Topic: topic.Name, Store: name, Open: open})
 	return GlobalTable[K, V]{b: b, topic: topic, store: name, section: rows.GlobalSection}
 }

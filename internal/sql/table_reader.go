@@ -32,6 +32,7 @@ type RowReader struct {
 // keeps its values as they were decoded. A key column without a name is the only member of the record's key.
 func NewRowReader(t Table, registry decode.Registry) *RowReader {
 	payloads := decode.New(registry, t.Topic)
+	payloads.CastsText = true
 	open := func(columns []TableColumn, key []string) *tableDecoder {
 		f := &rowFormat{Columns: columns, PrimaryKey: key, Placeholder: t.Placeholder}
 		f.Debezium = true

@@ -54,6 +54,9 @@ type autoSerde[T any] struct {
 // KeepsSchemaIDs tells package streams that equal keys can differ in the IDs of their schemas.
 func (s *autoSerde[T]) KeepsSchemaIDs() bool { return s.registry != nil }
 
+// ReadsExactValues tells package streams that the serde applies the header with a record's exact values.
+func (*autoSerde[T]) ReadsExactValues() {}
+
 // Untyped lets package streams recognize change events.
 func (s *autoSerde[T]) Untyped() streams.Serde[any] { return Auto[any](s.registry, s.subject) }
 

@@ -2,7 +2,6 @@ package formats
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -11,10 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"ottla.dev/ottla/internal/data/change"
-	"ottla.dev/ottla/internal/data/changetopic"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
@@ -79,9 +75,8 @@ func Rows[K, V any](registry *Registry, topic string, opts ...Option) streams.To
 	}
 	t.source.NewReader = t.newReader
 	t.source.Truncation = truncation()
-	if !o.partial {
-		t.source.Check = t.checkComplete
-	}
+	t.source.Check = t.check
+	t.partial = o.partial
 	return streams.Topic[K, V]{Name: topic, Key: rowSerde[K]{t, true}, Value: rowSerde[V]{t, false}}
 }
 
@@ -96,6 +91,7 @@ type rowTable struct {
 	source   rows.Source
 	table    sql.Table
 	registry decode.Registry
+	partial  bool
 	// keys and values are the fields of the two types. A key that is no struct is one field without a name.
 	keys, values []rowColumn
 	// canonical returns the JSON of a key as its Go type writes it.
@@ -151,16 +147,6 @@ func (t *rowTable) addColumn(f goField) rowColumn {
 		t.table.Columns = append(t.table.Columns, sql.TableColumn{Name: f.name, Type: f.sqlType})
 	}
 	return rowColumn{f, i}
-}
-
-func (t *rowTable) checkComplete(ctx context.Context, client *kgo.Client, group string) error {
-	const accept = "pass formats.Partial() to formats.Rows"
-	r := changetopic.Reader{Client: client, Timeout: requestTimeout, Accept: accept, Group: group, Registry: t.registry}
-	err := r.Check(ctx, t.table.Topic)
-	if errors.Is(err, changetopic.ErrNoValues) {
-		return fmt.Errorf("topic %s may lack rows of its table: %w; to accept that, %s", t.table.Topic, err, accept)
-	}
-	return err
 }
 
 // A rowReader converts the cells of SQL to the JSON of Go's fields.

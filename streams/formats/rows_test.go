@@ -225,6 +225,9 @@ func TestColumnsFitTheirFieldsExactly(t *testing.T) {
 		{field: time.Hour, schema: period, value: `"P0Y0M1DT0H0M1S"`, want: "86401000000000"},
 		{field: time.Hour, schema: period, value: `"P0Y1M0DT0H0M0S"`},
 		{field: time.Hour, value: "1000"},
+		{field: time.Hour, value: `"10:00:00+02"`},
+		{field: time.Hour, value: `"10:00:00"`, want: "36000000000000"},
+		{field: time.Time{}, value: `"20484"`},
 		{field: []byte{}, schema: `"type":"bytes"`, value: `"AP8="`, want: `"AP8="`},
 		{field: []byte{}, schema: `"type":"string"`, value: `"AP8="`},
 		{field: []int{}, value: "[1,null]"},
@@ -452,6 +455,22 @@ func TestOtherSerdesStopBeforeATableIsWrong(t *testing.T) {
 					records...)
 			}
 		}
+	}
+}
+
+func TestStandInsDoNotReachATable(t *testing.T) {
+	r := raw("a", `{"total":1,"currency":""}`, change.ExactHeader, `[{"path":["value","currency"],"text":"NaN"}]`)
+	b := streams.NewBuilder()
+	streams.TableOf(b, streams.NewTopic("t", streams.String, streams.JSON[order]()))
+	if err := streamstest.TryWrite(streamstest.New(t, b), rawTopic("t"), r); err == nil {
+		t.Error("JSON has read a stand-in")
+	}
+	b = streams.NewBuilder()
+	table := streams.TableOf(b, Rows[string, order](nil, "t"))
+	d := streamstest.New(t, b)
+	streamstest.WriteRecords(d, rawTopic("t"), r)
+	if got := scanned(t, table.Scan, d.State()); got != "a:{1 NaN}" {
+		t.Errorf("got %s", got)
 	}
 }
 

@@ -15,12 +15,8 @@ import (
 // A Check tests the cluster before the application with a consumer group starts.
 type Check = func(ctx context.Context, client *kgo.Client, group string) error
 
-// AddCheck adds a check, unless it is nil.
-func (b *Builder) AddCheck(c Check) {
-	if c != nil {
-		b.checks = append(b.checks, c)
-	}
-}
+// AddCheck adds a check.
+func (b *Builder) AddCheck(c Check) { b.checks = append(b.checks, c) }
 
 // Checks returns the checks of the program.
 func (b *Builder) Checks() []Check { return b.checks }

@@ -34,7 +34,7 @@ type Source struct {
 	Keyless bool
 	// NewReader returns a reader for one goroutine. With appendOnly, a record that changes an earlier row is an error.
 	NewReader func(appendOnly bool) Reader
-	// Check fails if the topic has lost rows that a consumer group has not read. It is nil if that is accepted.
+	// Check fails if the topic does not have the rows of its table. A consumer group may have read deleted records.
 	Check func(ctx context.Context, client *kgo.Client, group string) error
 	// Truncation is the record with which change capture empties a partition.
 	Truncation topology.Record
