@@ -50,7 +50,7 @@ func TestValuesAreConvertedExactlyOrRejected(t *testing.T) {
 		{"double", nil, "NaN", "NaN"},
 		{"double", nil, decimalOf("2.50"), "2.5"},
 		{"double", nil, decimalOf("0.10000000000000001"), "0.1"},
-		{"double", nil, decimalOf("1.123456789012345678"), "ottla.inexact.values=accept"},
+		{"double", nil, decimalOf("1.123456789012345678"), "or set ottla.inexact.values=accept"},
 		{"decimal(4,2)", nil, 19.99, "1999"},
 		{"decimal(4,2)", nil, decimalOf("1.2300"), "123"},
 		{"decimal(4,2)", nil, decimalOf("1.005"), wouldRound},
