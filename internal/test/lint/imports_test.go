@@ -141,13 +141,13 @@ var fences = []fence{
 	{
 		module + "/internal/data/value",
 		"internal/data/... internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/tablecmd " +
-			"streams/formats connect/sqlview internal/test/sqlsuite",
+			"streams/formats connect/sqlview connect/internal/logical internal/test/sqlsuite",
 		"SQL is not part of the core build",
 	},
 	{
 		module + "/internal/data/decode",
 		"internal/data/schema/... internal/sql/... internal/console/... internal/cli/sqlcmd " +
-			"streams/formats internal/data/changetopic internal/restproxy " + serviceCommands,
+			"streams/formats internal/data/changetopic internal/restproxy connect/internal/logical " + serviceCommands,
 		"it imports the values of SQL, which is not part of the core build",
 	},
 	{
