@@ -33,7 +33,8 @@ func extractNewDocumentState() plugin {
 			Name:    "array.encoding",
 			Default: "array",
 			Values:  []string{"array", "document"},
-			Doc:     "Whether an array, whose elements must then have one type, stays an array or becomes a struct of `_0`, `_1` and so on.",
+			Doc: "Whether an array stays an array or becomes a struct of `_0`, `_1` and so on. If this is not set, " +
+				"an array whose elements have different types becomes a struct. With `array` it is an error.",
 		},
 		flag("flatten.struct", "Whether nested structs become fields whose names are their paths."),
 		{Name: "flatten.struct.delimiter", Default: "_", Doc: "The text between the names in such a path."},
@@ -79,6 +80,7 @@ func newDocumentUnwrapper(env connect.Env) (connect.Transform, error) {
 	t := &documentUnwrapper{
 		converter: documentConverter{
 			arraysAsStructs: cfg.String("array.encoding") == "document",
+			rejectsMixed:    cfg.IsSet("array.encoding"),
 			avroNames:       cfg.String("field.name.adjustment.mode") == "avro" || cfg.Bool("sanitize.field.names"),
 		},
 		rewriteWithID: cfg.Bool(rewriteWithID),
@@ -126,6 +128,17 @@ func (t *documentUnwrapper) Apply(r *connect.Record, from *connect.Origin) (bool
 	if err != nil {
 		return false, fmt.Errorf("invalid change event: the field id of its key must be a string of JSON: %w", err)
 	}
+	keep, err := t.applyTo(r, from, event, id)
+	if err != nil {
+		return false, fmt.Errorf("document %.200s: %w", text, err)
+	}
+	return keep, nil
+}
+
+// applyTo converts the change event or the tombstone of the document with an ID.
+func (t *documentUnwrapper) applyTo(
+	r *connect.Record, from *connect.Origin, event *connect.Struct, id any,
+) (_ bool, err error) {
 	// Debezium names a nested struct after its parent, which for the key has no name.
 	if r.KeySchema, r.Key, err = t.convert("", "null", bsondoc.Of("id", id), nil, nil); err != nil {
 		return false, err
@@ -183,15 +196,11 @@ func (t *documentUnwrapper) document(event *connect.Struct, id any, deleted bool
 	if deleted {
 		return bson.D{}, nil
 	}
-	description, _ := event.Get("updateDescription").(*connect.Struct)
-	text, ok := description.Get("updatedFields").(string)
-	if !ok {
-		text = "{}"
-	}
-	doc, err := bsondoc.Parse(text)
+	description := event.Get("updateDescription")
+	doc, err := bsondoc.UpdatedFields(description)
 	if text, ok := event.Get("before").(string); ok && err == nil {
 		before, err := bsondoc.Parse(text)
-		return bsondoc.Set(applyUpdate(before, doc, description), "_id", id), err
+		return bsondoc.Set(bsondoc.ApplyUpdate(before, doc, description), "_id", id), err
 	}
 	if t.flatten != nil {
 		for i := range doc {

@@ -15,7 +15,9 @@ import (
 // that of a null, which fits any other.
 type documentConverter struct {
 	arraysAsStructs bool
-	avroNames       bool
+	// rejectsMixed makes an error, and not a struct, of an array whose elements have different types.
+	rejectsMixed bool
+	avroNames    bool
 }
 
 func (c documentConverter) fieldName(name string) string {
@@ -123,9 +125,14 @@ func (c documentConverter) arraySchema(name string, array bson.A) (*connect.Sche
 			return nil, err
 		}
 		var ok bool
-		if s.Value, ok = unify(s.Value, schema); !ok {
+		switch s.Value, ok = unify(s.Value, schema); {
+		case ok:
+		case c.rejectsMixed:
 			return nil, fmt.Errorf("the elements of the array %s have different types; set array.encoding=document",
 				name)
+		default:
+			c.arraysAsStructs = true
+			return c.schema(name, array)
 		}
 	}
 	return s, nil
@@ -137,6 +144,11 @@ func unify(a, b *connect.Schema) (_ *connect.Schema, ok bool) {
 	case a == nil:
 		return b, true
 	case b == nil:
+		return a, true
+	// An int32 fits both of the wider numbers, as in [1, 2.5].
+	case a.Type == connect.TypeInt32 && isWideNumber(b):
+		return b, true
+	case b.Type == connect.TypeInt32 && isWideNumber(a):
 		return a, true
 	case a.Type != b.Type || a.Type != connect.TypeStruct && a.Name != b.Name:
 		return nil, false
@@ -153,6 +165,10 @@ func unify(a, b *connect.Schema) (_ *connect.Schema, ok bool) {
 	}
 	a.Value, ok = unify(a.Value, b.Value)
 	return a, ok
+}
+
+func isWideNumber(s *connect.Schema) bool {
+	return s.Type == connect.TypeFloat64 || s.Type == connect.TypeInt64 && s.Name == ""
 }
 
 // resolveNulls makes an optional string of each value that was only ever null.
@@ -185,6 +201,7 @@ func (c documentConverter) structValue(s *connect.Schema, doc bson.D) *connect.S
 }
 
 func (c documentConverter) value(s *connect.Schema, value any) any {
+	c.arraysAsStructs = s.Type == connect.TypeStruct
 	if doc, ok := c.asDocument(value); ok {
 		return c.structValue(s, doc)
 	}
@@ -195,6 +212,12 @@ func (c documentConverter) value(s *connect.Schema, value any) any {
 			elements[i] = c.value(s.Value, element)
 		}
 		return elements
+	case int32:
+		if s.Type == connect.TypeFloat64 {
+			return float64(v)
+		} else if s.Type == connect.TypeInt64 {
+			return int64(v)
+		}
 	case bson.Undefined:
 		return nil
 	case bson.JavaScript:

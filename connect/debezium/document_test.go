@@ -55,7 +55,15 @@ func TestExtractNewDocumentState(t *testing.T) {
 				nil),
 			want: `{"l":[{"a":null,"o":{"x":1,"y":null},"b":null},null,{"a":1,"o":{"x":null,"y":2},"b":[[2]]}]}`,
 		},
-		"mixed array": {record: documentEvent("c", nested, nil), want: "set array.encoding=document"},
+		"mixed array": {
+			record: documentEvent("c", `{"l": [1, "x", [2]], "n": [1, 2.5], "in": [{"l": [1, "x"]}]}`, nil),
+			want:   `{"l":{"_0":1,"_1":"x","_2":{"_0":2}},"n":[1.0,2.5],"in":[{"l":{"_0":1,"_1":"x"}}]}`,
+		},
+		"mixed array that must stay one": {
+			config: map[string]string{"array.encoding": "array"},
+			record: documentEvent("c", nested, nil),
+			want:   id + "}: the elements of the array p.db.c.l have different types; set array.encoding=document",
+		},
 		"flattened": {
 			config: map[string]string{
 				"array.encoding": "document", "flatten.struct": "true", "field.name.adjustment.mode": "avro",

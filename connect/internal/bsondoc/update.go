@@ -1,4 +1,4 @@
-package debezium
+package bsondoc
 
 import (
 	"slices"
@@ -8,7 +8,6 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/connect/internal/bsondoc"
 )
 
 // maxArrayGrowth bounds the nulls that an update can add to an array, as MongoDB does.
@@ -17,17 +16,35 @@ const maxArrayGrowth = 1_500_000
 // removed is the result of an edit that removes a field.
 type removed struct{}
 
-// applyUpdate returns the document that results from an update of before. updated has the members
-// of the description's updatedFields. The names in a description are paths, such as items.0.price.
-func applyUpdate(before, updated bson.D, description *connect.Struct) bson.D {
+// Member returns a field of a struct, or of the map that it becomes in JSON without a schema.
+func Member(object any, name string) any {
+	if members, isMap := object.(connect.Map); isMap {
+		value, _ := members.Get(name)
+		return value
+	}
+	fields, _ := object.(*connect.Struct)
+	return fields.Get(name)
+}
+
+// UpdatedFields returns the new values in the updateDescription of one of Debezium's change events.
+func UpdatedFields(description any) (bson.D, error) {
+	text, isText := Member(description, "updatedFields").(string)
+	if !isText {
+		return bson.D{}, nil
+	}
+	return Parse(text)
+}
+
+// ApplyUpdate returns the document that results from an update of before, which it may modify. updated is the result
+// of UpdatedFields. The names in a description are paths, such as items.0.price.
+func ApplyUpdate(before, updated bson.D, description any) bson.D {
 	var doc any = before
 	edit := func(path string, change func(old any) any) { doc = editAt(doc, strings.Split(path, "."), change) }
 
-	truncated, _ := description.Get("truncatedArrays").([]any)
+	truncated, _ := Member(description, "truncatedArrays").([]any)
 	for _, element := range truncated {
-		truncation, _ := element.(*connect.Struct)
-		path, _ := truncation.Get("field").(string)
-		size, _ := truncation.Get("size").(int32)
+		path, _ := Member(element, "field").(string)
+		size, _ := integer(Member(element, "size"))
 		edit(path, func(old any) any {
 			if array, ok := old.(bson.A); ok && size >= 0 && int(size) < len(array) {
 				return array[:size]
@@ -35,7 +52,7 @@ func applyUpdate(before, updated bson.D, description *connect.Struct) bson.D {
 			return old
 		})
 	}
-	paths, _ := description.Get("removedFields").([]any)
+	paths, _ := Member(description, "removedFields").([]any)
 	for _, element := range paths {
 		path, _ := element.(string)
 		edit(path, func(any) any { return removed{} })
@@ -68,13 +85,13 @@ func editAt(value any, path []string, change func(old any) any) any {
 	doc, _ := value.(bson.D)
 	// A name can contain dots itself.
 	length := len(path)
-	for length > 1 && !bsondoc.Has(doc, strings.Join(path[:length], ".")) {
+	for length > 1 && !Has(doc, strings.Join(path[:length], ".")) {
 		length--
 	}
 	name := strings.Join(path[:length], ".")
-	next := editAt(bsondoc.Get(doc, name), path[length:], change)
+	next := editAt(Get(doc, name), path[length:], change)
 	if _, isRemoved := next.(removed); isRemoved {
 		return slices.DeleteFunc(doc, func(e bson.E) bool { return e.Key == name })
 	}
-	return bsondoc.Set(doc, name, next)
+	return Set(doc, name, next)
 }
