@@ -14,7 +14,6 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/internal/verify"
 	"ottla.dev/ottla/connect/mongodb/internal/capture"
-	"ottla.dev/ottla/connect/mongodb/internal/client"
 	"ottla.dev/ottla/connect/mongodb/internal/sink"
 	"ottla.dev/ottla/connect/mongodb/internal/source"
 )
@@ -53,7 +52,7 @@ func Plugins() connect.Plugins {
 			Title:           "MongoDB source",
 			Doc:             sourceDoc,
 			Config:          source.Properties(),
-			EarlierDefaults: client.EarlierDefaults(client.TLSProperty, client.FromProperties),
+			EarlierDefaults: source.EarlierDefaults(),
 			Source:          source.Run,
 			Connects:        true,
 			Validate:        source.Validate,
@@ -64,7 +63,7 @@ func Plugins() connect.Plugins {
 			Title:           "MongoDB sink",
 			Doc:             sinkDoc,
 			Config:          sink.Properties(),
-			EarlierDefaults: client.EarlierDefaults(client.TLSProperty, client.FromProperties),
+			EarlierDefaults: sink.EarlierDefaults(),
 			Sink:            sink.Open,
 			PluginDefaults:  connect.KeepNulls(),
 			Validate:        sink.Validate,

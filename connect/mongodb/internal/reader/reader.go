@@ -51,6 +51,9 @@ const (
 // ErrPositionLost is returned if the oplog no longer has the changes after the position.
 var ErrPositionLost = errors.New("the oplog no longer contains the connector's position, so changes were missed")
 
+// ErrCannotTruncate is wrapped by the error of a Handler that cannot remove the documents of a collection.
+var ErrCannotTruncate = errors.New("no tombstones can be written for them")
+
 // Options select the collections that a reader reads, and how it reads them.
 type Options struct {
 	Scope Namespace

@@ -295,11 +295,17 @@ func (f *follower) handleDrop(ctx context.Context, name Namespace, e *Event) err
 	if f.OnDrop == "" || !f.captures(name) {
 		return nil
 	}
+	var obstacle error
 	if f.OnDrop == DropTruncate {
-		return f.Handler.Truncate(ctx, name, e, f.at)
+		if obstacle = f.Handler.Truncate(ctx, name, e, f.at); !errors.Is(obstacle, ErrCannotTruncate) {
+			return obstacle
+		}
 	}
 	problem := fmt.Sprintf("collection %s was %s, and MongoDB reports no deletes for its documents, "+
 		"so its topic still has them", name, describeDrop(name, e))
+	if obstacle != nil {
+		problem += fmt.Sprintf(" (%v)", obstacle)
+	}
 	const remedy = "; remove them where the topic is consumed"
 	switch {
 	case f.OnDrop != DropWarn && f.Lasting != nil:

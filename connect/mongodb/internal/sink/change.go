@@ -56,6 +56,7 @@ func applyChangeStream(r *record) ([]write, error) {
 	if err := errors.Join(keyErr, docErr); err != nil {
 		return nil, err
 	}
+	r.source = namespaceAt(event, "ns")
 	switch kind, _ := bsondoc.Get(event, "operationType").(string); kind {
 	case "":
 		return nil, errors.New("invalid change event: it has no operationType; " +
@@ -67,10 +68,25 @@ func applyChangeStream(r *record) ([]write, error) {
 		return applyUpdate(key, event, "newSize")
 	case "delete":
 		return []write{{operation: deleteOne, match: key}}, nil
-	case "drop", "rename":
-		return nil, fmt.Errorf("got a %s event, and %w", kind, errSourceRemoved)
+	case "drop":
+		r.truncates = true
+	case "rename":
+		if !r.source.Temporary() {
+			return nil, fmt.Errorf("got a rename event, and %w", errSourceRemoved)
+		}
+		// A command such as $out has replaced the collection, and the source copies the new documents next.
+		r.source = namespaceAt(event, "to")
+		r.truncates = true
+		r.renames = true
 	}
 	return nil, nil // other events, such as createIndexes, change no document
+}
+
+func namespaceAt(event bson.D, field string) (n reader.Namespace) {
+	names, _ := bsondoc.Get(event, field).(bson.D)
+	n.Database, _ = bsondoc.Get(names, "db").(string)
+	n.Collection, _ = bsondoc.Get(names, "coll").(string)
+	return n
 }
 
 // applyUpdate returns the writes of an event's update description. sizeField names the new length of an array.
@@ -122,9 +138,26 @@ func hasDottedName(entry bson.E) bool {
 	return len(parts) != strings.Count(entry.Key, ".")+1
 }
 
-// debeziumHandler skips tombstones and schema changes, and passes on the other events.
-func debeziumHandler(apply func(r *record, code change.Code, key, event bson.D) ([]write, error)) strategy {
+// applier returns the writes of an event of Debezium that concerns one row or document.
+type applier func(r *record, code change.Code, key, event bson.D) ([]write, error)
+
+// applyTombstone deletes a document again, because compaction may have removed the delete event before the tombstone.
+// A tombstone without a valid key deletes nothing.
+func applyTombstone(r *record, apply applier) []write {
+	key, err := r.key.document()
+	if err != nil || len(key) == 0 {
+		return nil
+	}
+	writes, _ := apply(r, change.Deleted, key, nil)
+	return writes
+}
+
+// debeziumHandler skips schema changes, and passes on the other events.
+func debeziumHandler(apply applier) strategy {
 	return func(r *record) ([]write, error) {
+		if r.Value == nil {
+			return applyTombstone(r, apply), nil
+		}
 		event, err := r.value.document()
 		if err != nil || len(event) == 0 || bsondoc.Has(event, "ddl") && !bsondoc.Has(event, "op") {
 			return nil, err
@@ -138,7 +171,8 @@ func debeziumHandler(apply func(r *record, code change.Code, key, event bson.D) 
 			}
 			return apply(r, code, key, event)
 		case change.Truncate:
-			return []write{{operation: deleteAll}}, nil
+			r.truncates = true
+			return nil, nil
 		default:
 			return nil, errors.New("invalid change event: its op must be c, r, u or d; " +
 				"the converter must match the topic, and no transform may unwrap the event")
@@ -181,7 +215,8 @@ func applyRowEvent(r *record, code change.Code, key, event bson.D) ([]write, err
 	case len(key) > 0:
 		w.match = bsondoc.Of("_id", key)
 	case code == change.Created || code == change.Snapshotted:
-		w.match = bsondoc.Of("_id", bson.NewObjectID())
+		w.match = bsondoc.Of("_id", r.objectID())
+		r.hasOwnID = true
 	default:
 		w.match, _ = bsondoc.Get(event, "before").(bson.D)
 	}
@@ -199,19 +234,6 @@ func applyRowEvent(r *record, code change.Code, key, event bson.D) ([]write, err
 	}
 	err := keepUnchanged(&w, r, code)
 	return []write{w}, err
-}
-
-// checkTruncate returns an error unless a truncate event may delete all documents of its collection. Only the user
-// knows whether applications or other connectors write to it too.
-func (t *topic) checkTruncate(isUnordered bool) error {
-	switch {
-	case isUnordered:
-		return fmt.Errorf("got a truncate event in a topic with several partitions, and %w", errSourceRemoved)
-	case t.cfg.String(reader.DropProperty) != reader.DropTruncate:
-		return fmt.Errorf("got a truncate event, and without %s=%s %w",
-			reader.DropProperty, reader.DropTruncate, errSourceRemoved)
-	}
-	return nil
 }
 
 // removeNulls applies change.data.capture.handler.remove.null.values.

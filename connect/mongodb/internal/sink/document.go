@@ -10,15 +10,18 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/bsondoc"
+	"ottla.dev/ottla/connect/internal/logical"
+	"ottla.dev/ottla/connect/mongodb/internal/reader"
 	"ottla.dev/ottla/internal/data/change"
 )
 
 // part is the key or the value of a record. It is converted on first use, so that a key that is
 // not a document does no harm unless something needs it.
 type part struct {
-	name string // "key" or "value"
-	data any    // nil if the record has none
-	doc  bson.D
+	name         string // "key" or "value"
+	data         any    // nil if the record has none
+	doc          bson.D
+	isSchemaless bool
 }
 
 // record is a record on its way to a write.
@@ -27,12 +30,26 @@ type record struct {
 	key, value  part
 	placeholder *change.Placeholder // of its topic
 	hasOwnID    bool                // its _id was generated, so no other record has it
+	broughtID   bool                // its value had an _id, which the ID strategy has left alone
 	keeps       bool                // one of its writes keeps stored values
-	truncates   bool                // its write deletes all documents
+	isEvent     bool                // a handler has made its writes
+	truncates   bool                // it removes all documents of its source, and has no writes
+	renames     bool                // it truncates because another collection has taken the name of its source
+	source      reader.Namespace    // of an event of a change stream
+	connector   string
 }
 
-func newRecord(r *connect.SinkRecord) *record {
-	return &record{SinkRecord: r, key: part{name: "key", data: r.Key}, value: part{name: "value", data: r.Value}}
+func (s *sink) newRecord(r *connect.SinkRecord) *record {
+	out := &record{connector: s.env.Connector}
+	out.read(r)
+	return out
+}
+
+// read makes a record stand for from.
+func (r *record) read(from *connect.SinkRecord) {
+	r.SinkRecord = from
+	r.key = part{name: "key", data: from.Key, isSchemaless: from.KeySchema == nil}
+	r.value = part{name: "value", data: from.Value, isSchemaless: from.ValueSchema == nil}
 }
 
 func (r *record) part(name string) *part {
@@ -58,7 +75,7 @@ func (p *part) document() (_ bson.D, err error) {
 		}
 	case *connect.Struct, connect.Map:
 		var converted any
-		converted, err = toBSON(data)
+		converted, err = p.toBSON(data)
 		doc, _ = converted.(bson.D)
 	default:
 		err = fmt.Errorf("it is %s; wrap it with the transform HoistField", convert.Describe(data))
@@ -82,13 +99,32 @@ func (p *part) edit(apply func(bson.D) (bson.D, error)) error {
 	return err
 }
 
-func toBSON(value any) (_ any, err error) {
+// newConverter returns the converter for a value of logical.Property. A key is an ID, which must stay as the Java
+// connector has stored it. So by default, keys are converted only for the change events that need no handler.
+func newConverter(mode string, isRecognized bool) *logical.Converter {
+	return &logical.Converter{
+		Selects: func(_ []string, s *connect.Schema) bool {
+			return mode != logical.Off && logical.KindOf(s) != logical.Decimal
+		},
+		Keys:          mode == logical.All || isRecognized,
+		KeepsStandIns: mode == logical.Off,
+		NativeTimes:   true,
+		Special: func(text string) any {
+			if special, err := bson.ParseDecimal128(text); err == nil {
+				return special
+			}
+			return text
+		},
+	}
+}
+
+func (p *part) toBSON(value any) (_ any, err error) {
 	switch v := value.(type) {
 	case *connect.Struct:
 		doc := make(bson.D, len(v.Values))
 		for i := 0; i < len(doc) && err == nil; i++ {
 			doc[i].Key = v.Schema.Fields[i].Name
-			doc[i].Value, err = toBSON(v.Values[i])
+			doc[i].Value, err = p.toBSON(v.Values[i])
 		}
 		return doc, err
 	case connect.Map:
@@ -99,13 +135,13 @@ func toBSON(value any) (_ any, err error) {
 				return nil, errors.New("the keys of a map must be strings")
 			}
 			doc[i].Key = name
-			doc[i].Value, err = toBSON(v[i].Value)
+			doc[i].Value, err = p.toBSON(v[i].Value)
 		}
 		return doc, err
 	case []any:
 		array := make(bson.A, len(v))
 		for i := 0; i < len(array) && err == nil; i++ {
-			array[i], err = toBSON(v[i])
+			array[i], err = p.toBSON(v[i])
 		}
 		return array, err
 	case int8:
@@ -119,13 +155,21 @@ func toBSON(value any) (_ any, err error) {
 	case time.Time:
 		return bson.DateTime(v.UnixMilli()), nil
 	case connect.Decimal:
-		decimal, exact := bson.ParseDecimal128FromBigInt(v.Unscaled, -v.Scale)
-		if !exact {
-			return nil, errors.New("a decimal has more than the 34 digits that MongoDB stores; cast it to a string")
-		}
-		return decimal, nil
+		return p.decimal(v), nil
 	}
 	return value, nil
+}
+
+func (p *part) decimal(d connect.Decimal) any {
+	if p.isSchemaless {
+		if f, isDouble := logical.AsDouble(d); isDouble {
+			return f
+		}
+	}
+	if decimal, fits := bson.ParseDecimal128FromBigInt(d.Unscaled, -d.Scale); fits {
+		return decimal
+	}
+	return d.String() // MongoDB's numbers have at most 34 digits
 }
 
 // mapDocuments calls apply for a value if it is a document, or to the documents in it if it is

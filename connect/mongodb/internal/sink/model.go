@@ -26,7 +26,6 @@ const (
 	replaceOne
 	updateOne
 	deleteOne
-	deleteAll
 )
 
 // write is one operation on a collection.
@@ -43,9 +42,6 @@ type strategy func(r *record) ([]write, error)
 
 // model checks and encodes a write.
 func (w write) model() (mongo.WriteModel, error) {
-	if w.operation == deleteAll {
-		return mongo.NewDeleteManyModel().SetFilter(bson.D{}), nil
-	}
 	filter, filterErr := w.filter()
 	document, documentErr := encode(w.document)
 	if err := errors.Join(filterErr, documentErr); err != nil {
@@ -227,12 +223,4 @@ func deleteByKey(r *record) ([]write, error) {
 		key = bsondoc.Of("_id", key)
 	}
 	return []write{{operation: deleteOne, match: key}}, err
-}
-
-// deleteByID deletes the document with the _id that a strategy makes of the key.
-func deleteByID(id idStrategy) strategy {
-	return func(r *record) ([]write, error) {
-		value, err := id(r)
-		return []write{{operation: deleteOne, match: bsondoc.Of("_id", value)}}, err
-	}
 }

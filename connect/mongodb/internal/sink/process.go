@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/uuid"
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"ottla.dev/ottla/connect"
@@ -39,13 +38,13 @@ func newIDStrategy(cfg connect.Config) (idStrategy, error) {
 	class := cfg.String("document.id.strategy")
 	switch simpleName(class, idPackage) {
 	case "BsonOidStrategy":
-		return ownID(func(*record) any { return bson.NewObjectID() }), nil
+		return ownID(func(r *record) any { return r.objectID() }), nil
 	case "UuidStrategy":
-		return ownID(func(*record) any { return randomUUID(cfg.String("document.id.strategy.uuid.format")) }), nil
+		return ownID(func(r *record) any { return r.uuid(cfg.String("document.id.strategy.uuid.format")) }), nil
 	case "KafkaMetaDataStrategy":
 		return ownID(func(r *record) any { return r.coordinates("#") }), nil
 	case "FullKeyStrategy":
-		return projectedID("key", projection{}), nil
+		return fullKey, nil
 	case "PartialKeyStrategy":
 		return partialID(cfg, "key")
 	case "PartialValueStrategy":
@@ -74,14 +73,6 @@ func (r *record) coordinates(separator string) string {
 	return fmt.Sprint(r.Topic, separator, r.Origin.Partition, separator, r.Origin.Offset)
 }
 
-func randomUUID(format string) any {
-	id := uuid.New()
-	if format == "binary" {
-		return bson.Binary{Subtype: bson.TypeBinaryUUID, Data: id[:]}
-	}
-	return id.String()
-}
-
 func partialID(cfg connect.Config, part string) (idStrategy, error) {
 	own := "document.id.strategy.partial." + part + ".projection."
 	shared := part + ".projection."
@@ -94,6 +85,20 @@ func partialID(cfg connect.Config, part string) (idStrategy, error) {
 		list = cfg.List(shared + "list")
 	}
 	return projectedID(part, newProjection(kind == "allowlist" || kind == "whitelist", list)), nil
+}
+
+// fullKey also accepts a key that is a number or plain text, such as that of a SQL table.
+func fullKey(r *record) (any, error) {
+	switch key := r.key.data.(type) {
+	case nil, []byte, []any, *connect.Struct, connect.Map:
+	case string:
+		if key != "" && !strings.HasPrefix(strings.TrimSpace(key), "{") {
+			return key, nil
+		}
+	default:
+		return r.key.toBSON(key)
+	}
+	return projectedID("key", projection{})(r)
 }
 
 func projectedID(part string, p projection) idStrategy {
@@ -184,6 +189,7 @@ func idAdder(strategy idStrategy, overwrite bool) processor {
 	return func(r *record) error {
 		return r.value.edit(func(doc bson.D) (bson.D, error) {
 			if !overwrite && bsondoc.Has(doc, "_id") {
+				r.broughtID = true
 				return doc, nil
 			}
 			id, err := strategy(r)

@@ -7,6 +7,7 @@ import (
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/internal/configdef"
+	"ottla.dev/ottla/connect/internal/logical"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 	"ottla.dev/ottla/internal/data/change"
@@ -22,7 +23,17 @@ const (
 	handlerPackage   = sinkPackage + "cdc."
 )
 
-const overridePrefix = "topic.override."
+const (
+	overridePrefix  = "topic.override."
+	deleteProperty  = "delete.on.null.values"
+	handlerProperty = "change.data.capture.handler"
+)
+
+// EarlierDefaults returns the settings that keep an existing connector as it is.
+func EarlierDefaults() []connect.EarlierDefault {
+	return append(client.EarlierDefaults(client.TLSProperty, client.FromProperties),
+		earlierChangeMode(), logical.EarlierDefault())
+}
 
 // Properties returns the definition of the connector's properties.
 func Properties() connect.ConfigDef {
@@ -125,7 +136,7 @@ func writeProperties() connect.ConfigDef {
 			Default: modelPackage + "DefaultWriteModelStrategy",
 			Doc:     "The [class](#classes) that makes a write of a record.",
 		},
-		client.Flag("delete.on.null.values", false,
+		client.Flag(deleteProperty, false,
 			"Whether a tombstone deletes a document. Otherwise it is an error."),
 		{
 			Name:    "delete.writemodel.strategy",
@@ -133,11 +144,19 @@ func writeProperties() connect.ConfigDef {
 			Doc:     "The class that makes a write of a tombstone.",
 		},
 		{
-			Name: "change.data.capture.handler",
+			Name: handlerProperty,
 			Doc:  "The [class](#classes) that applies change events. It replaces the IDs, post processors and write models.",
 		},
+		{
+			Name:    changeProperty,
+			Default: changeAuto,
+			Values:  []string{changeAuto, changeApply, changeStore},
+			Doc:     "Whether a sink without a handler [applies change events](#copies), or stores them as they are.",
+		},
+		logical.Define("Whether Debezium's types are [converted](#copies). With `auto`, keys are converted only for change " +
+			"events without a handler."),
 		client.Flag("change.data.capture.handler.remove.null.values",
-			false, "Whether it leaves out the fields that are null."),
+			false, "Whether applied change events leave out the fields that are null."),
 		{
 			Name:    placeholderProperty,
 			Default: change.DefaultPlaceholder,
@@ -145,10 +164,9 @@ func writeProperties() connect.ConfigDef {
 		},
 		{
 			Name:    reader.DropProperty,
-			Default: reader.DropFail,
-			Values:  []string{reader.DropFail, reader.DropWarn, reader.DropTruncate, "auto"},
-			Doc: "What an event for a [dropped, renamed or truncated](#drops-and-truncations) source does. " +
-				"`auto` is the same as `fail`.",
+			Default: dropAuto,
+			Values:  []string{reader.DropFail, reader.DropWarn, reader.DropTruncate, dropAuto},
+			Doc:     "What an event for a [dropped, renamed or truncated](#drops-and-truncations) source does.",
 		},
 		client.Count("max.batch.size", "0", "The most records in one bulk write; 0 means no limit."),
 		client.Flag("bulk.write.ordered", true,

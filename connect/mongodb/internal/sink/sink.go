@@ -56,6 +56,8 @@ func Open(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.
 		client: c,
 		bad:    badrecord.New(env, task),
 		losses: badrecord.NewLosses(task),
+
+		truncations: badrecord.NewTruncations(task),
 	}, nil
 }
 
@@ -72,6 +74,12 @@ type sink struct {
 	bad    *badrecord.Handler
 	losses *badrecord.Losses
 	topics cache.Cache[string, *topic]
+
+	truncations *badrecord.Truncations
+}
+
+func (s *sink) collection(n reader.Namespace) *mongo.Collection {
+	return s.client.Database(n.Database).Collection(n.Collection)
 }
 
 // batch is one bulk write.
@@ -80,7 +88,7 @@ type batch struct {
 	namespace reader.Namespace
 	models    []mongo.WriteModel
 	owners    []int // for each model, the position of its record in the call of Put
-	keeps     bool  // a record has unchanged values, so it depends on the writes before it
+	ordered   bool  // a record is a change event or has unchanged values, so it depends on the writes before it
 	// whole has the records without unchanged values.
 	whole []*connect.SinkRecord
 }
@@ -102,7 +110,6 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	defer s.report()
 	p := &put{sink: s, records: records}
 	if err := p.run(ctx); err != nil {
-		// Without their offsets, each restart would insert the earlier records again under new IDs.
 		return connect.PartialError{Written: p.done, Err: err}
 	}
 	return nil
@@ -129,31 +136,25 @@ func (p *put) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		planned := newRecord(r)
+		planned := p.newRecord(r)
 		namespace, models, invalid := t.plan(planned)
-		if planned.truncates {
-			isUnordered, err := badrecord.IsUnordered(ctx, p.task, r)
-			if err != nil {
-				return err
-			}
-			if invalid = t.checkTruncate(isUnordered); invalid != nil {
-				models = nil
-			}
-		}
 		limit := int(t.cfg.Int("max.batch.size"))
 		full := limit > 0 && len(p.batch.models) >= limit
-		if invalid != nil || full || t != p.batch.topic || namespace != p.batch.namespace {
+		if invalid != nil || planned.truncates || full || t != p.batch.topic || namespace != p.batch.namespace {
 			if err := p.flush(ctx, i); err != nil {
 				return err
 			}
 			p.batch = batch{topic: t, namespace: namespace}
 		}
 		if invalid != nil {
-			if err := p.reject(ctx, t, r, invalid); err != nil {
-				return err
-			}
+			err = p.reject(ctx, t, r, invalid)
+		} else if planned.truncates {
+			err = p.truncate(ctx, t, namespace, planned)
 		}
-		p.batch.keeps = p.batch.keeps || planned.keeps
+		if err != nil {
+			return err
+		}
+		p.batch.ordered = p.batch.ordered || planned.keeps || planned.isEvent
 		if len(models) > 0 && !planned.keeps {
 			p.batch.whole = append(p.batch.whole, r)
 		}
@@ -199,23 +200,32 @@ func (p *put) rejectWrite(ctx context.Context, failure mongo.WriteError) error {
 // flush writes the batch, which completes the records before end.
 func (p *put) flush(ctx context.Context, end int) error {
 	b := p.batch
+	ordered := len(b.models) > 0 && (b.ordered || b.topic.cfg.Bool("bulk.write.ordered"))
 	for len(b.models) > 0 {
-		ordered := b.topic.cfg.Bool("bulk.write.ordered") || b.topic.handler != nil || b.keeps
-		collection := p.client.Database(b.namespace.Database).Collection(b.namespace.Collection)
+		collection := p.collection(b.namespace)
 		_, err := collection.BulkWrite(ctx, b.models, options.BulkWrite().SetOrdered(ordered))
 		failed, ok := recordErrors(err)
 		if !ok {
 			return fmt.Errorf("cannot write to %s: %w", b.namespace, err)
 		}
 		next := len(b.models)
+		repeats := false
 		for _, failure := range failed {
 			p.done = b.owners[failure.Index]
-			if err := p.rejectWrite(ctx, failure.WriteError); err != nil {
+			failure.Request = b.models[failure.Index]
+			if repeats, err = isRepeatedInsert(ctx, collection, failure); err == nil && !repeats {
+				err = p.rejectWrite(ctx, failure.WriteError)
+			}
+			if err != nil {
 				return err
 			}
 			if ordered { // the server has stopped there, so the later records are sent again
 				next, _ = slices.BinarySearch(b.owners, p.done+1)
 			}
+		}
+		// The next inserts are probably repeated too, and an ordered write would be sent again after each of them.
+		if repeats && !slices.ContainsFunc(b.models, func(m mongo.WriteModel) bool { return !isInsert(m) }) {
+			ordered = false
 		}
 		b.models = b.models[next:]
 		b.owners = b.owners[next:]

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
+	"ottla.dev/ottla/connect/internal/logical"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 	"ottla.dev/ottla/internal/data/change"
@@ -25,6 +27,17 @@ type topic struct {
 	placeholder change.Placeholder
 	// handler is set for change events, and replaces the other two. onNull is nil if a tombstone is an error.
 	handler, onValue, onNull strategy
+
+	id        idStrategy
+	converter *logical.Converter
+	// events is the converter for the change events that the topic recognizes without a handler.
+	events *logical.Converter
+
+	deletesByID  bool // onNull is deleteByID
+	overwritesID bool // the ID strategy replaces the _id of a value
+	storesEvents bool // changeProperty is changeStore
+	recognizes   bool // change events are applied without a handler
+	hasDocuments bool // the last of those was Debezium's for MongoDB
 
 	bulkWrites int64 // for the rate limit
 }
@@ -51,21 +64,31 @@ func newTopic(connector connect.Config, name string) (*topic, []connect.Problem)
 	check("post.processor.chain", err)
 	t.onValue, err = newStrategy(cfg.String("writemodel.strategy"), idClass, id)
 	check("writemodel.strategy", err)
-	if class := cfg.String("change.data.capture.handler"); class != "" {
+	if class := cfg.String(handlerProperty); class != "" {
 		t.handler, err = newHandler(class)
-		check("change.data.capture.handler", err)
+		check(handlerProperty, err)
 	}
 	switch class := cfg.String("delete.writemodel.strategy"); {
-	case !cfg.Bool("delete.on.null.values"):
+	case !cfg.Bool(deleteProperty):
 	case class != modelPackage+"DeleteOneDefaultStrategy":
 		t.onNull, err = newStrategy(class, idClass, id)
 		check("delete.writemodel.strategy", err)
 	case strings.HasSuffix(idClass, "KeyStrategy"):
-		t.onNull = deleteByID(id)
+		t.onNull = t.deleteByID
+		t.deletesByID = true
 	default:
-		check("delete.on.null.values", errors.New("needs a document.id.strategy that uses the key: "+
+		check(deleteProperty, errors.New("needs a document.id.strategy that uses the key: "+
 			"FullKeyStrategy, PartialKeyStrategy, ProvidedInKeyStrategy or UuidProvidedInKeyStrategy"))
 	}
+	t.id = id
+	t.overwritesID = cfg.Bool("document.id.strategy.overwrite.existing")
+	t.storesEvents = cfg.String(changeProperty) == changeStore
+	t.recognizes = t.handler == nil && t.appliesEvents()
+	if t.recognizes && !t.deletesByID {
+		check(changeProperty, errors.New("needs delete.on.null.values=true, or a "+handlerProperty+" in its place"))
+	}
+	t.converter = newConverter(cfg.String(logical.Property), false)
+	t.events = newConverter(cfg.String(logical.Property), true)
 	return t, problems
 }
 
@@ -174,11 +197,8 @@ func (t *topic) namespace(r *record) (reader.Namespace, error) {
 }
 
 // plan returns where and what to write for a record.
-func (t *topic) plan(r *record) (n reader.Namespace, models []mongo.WriteModel, err error) {
-	if n, err = t.namespace(r); err != nil {
-		return n, nil, err
-	}
-	writes, err := t.writes(r)
+func (t *topic) plan(r *record) (_ reader.Namespace, models []mongo.WriteModel, _ error) {
+	n, writes, err := t.locate(r)
 	if err != nil {
 		return n, nil, err
 	}
@@ -193,14 +213,52 @@ func (t *topic) plan(r *record) (n reader.Namespace, models []mongo.WriteModel, 
 	return n, models, nil
 }
 
+// locate is plan before the writes are encoded.
+func (t *topic) locate(r *record) (n reader.Namespace, _ []write, err error) {
+	converter := t.converter
+	if t.recognizes && r.ValueSchema != nil {
+		if fields := scan(r.Value); fields.IsEnvelope() {
+			converter = t.events
+		}
+	}
+	original := r.SinkRecord
+	if err := r.convert(converter); err != nil {
+		return n, nil, err
+	}
+	if n, err = t.namespace(r); err != nil {
+		return n, nil, err
+	}
+	writes, err := t.writes(r)
+	if err != nil || r.Value != nil || !t.recognizes {
+		return n, writes, err
+	}
+	// A tombstone does not show whether its topic has change events, whose keys are converted.
+	r.SinkRecord = original
+	unconverted := r.key.data
+	if err := r.convert(t.events); err != nil || reflect.DeepEqual(unconverted, r.Key) {
+		return n, writes, err
+	}
+	more, err := t.writes(r)
+	return n, append(writes, more...), err
+}
+
+func (r *record) convert(c *logical.Converter) error {
+	converted, err := c.Record(r.SinkRecord)
+	if err == nil && converted != r.SinkRecord {
+		r.read(converted)
+	}
+	return err
+}
+
 func (t *topic) writes(r *record) ([]write, error) {
 	r.placeholder = &t.placeholder
-	if t.handler != nil {
-		writes, err := t.handler(r)
-		if len(writes) == 1 && writes[0].operation == deleteAll {
-			r.truncates = true
-			return writes, nil
-		}
+	handler := t.handler
+	if handler == nil {
+		handler = t.recognize(r)
+	}
+	if handler != nil {
+		r.isEvent = true
+		writes, err := handler(r)
 		if t.cfg.Bool("change.data.capture.handler.remove.null.values") {
 			writes = removeNulls(writes)
 		}
@@ -213,10 +271,13 @@ func (t *topic) writes(r *record) ([]write, error) {
 	}
 	switch {
 	case r.Value != nil:
-		return t.onValue(r)
+		writes, err := t.onValue(r)
+		return writes, cmp.Or(err, t.checkDeletable(r))
+	case t.recognizes && r.Key == nil: // it follows the delete event of a table without a primary key
+		return nil, nil
 	case t.onNull == nil:
-		return nil, errors.New(
-			"the record is a tombstone; set delete.on.null.values=true, or drop tombstones with a transform")
+		return nil, errors.New("the record is a tombstone; to keep a copy, set delete.on.null.values=true and " +
+			"document.id.strategy=" + idPackage + "FullKeyStrategy, or else drop tombstones with a transform")
 	}
 	return t.onNull(r)
 }

@@ -20,25 +20,29 @@ const placeholderProperty = "unavailable.value.placeholder"
 // unchangedFields returns the names of a row's fields that have the placeholder of an unchanged large value.
 func unchangedFields(p *change.Placeholder, row bson.D) (names []string) {
 	for _, field := range row {
-		if change.IsUnchanged(cdc.Values{}, p, fromBSON(field.Value)) {
+		if change.IsUnchanged(cdc.Values{}, p, fromBSON(field.Value, false)) {
 			names = append(names, field.Key)
 		}
 	}
 	return names
 }
 
-// fromBSON undoes toBSON for the values that can be a placeholder.
-func fromBSON(value any) any {
+// fromBSON undoes toBSON for the values that can be a placeholder. With whole, it does so for every document.
+func fromBSON(value any, whole bool) any {
 	switch v := value.(type) {
 	case bson.Binary:
 		return v.Data
 	case bson.D:
-		if len(v) == 1 {
-			return connect.Map{{Key: v[0].Key, Value: v[0].Value}}
+		if len(v) == 1 || whole {
+			members := make(connect.Map, len(v))
+			for i, field := range v {
+				members[i] = connect.Entry{Key: field.Key, Value: fromBSON(field.Value, whole)}
+			}
+			return members
 		}
 	case bson.A:
 		if len(v) == 1 {
-			return []any{fromBSON(v[0])}
+			return []any{fromBSON(v[0], whole)}
 		}
 		return []any(v)
 	}

@@ -23,7 +23,7 @@ import (
 //
 // The same connector serves two uses. By default it publishes raw change events, and a consumer sees a drop or a rename
 // as an event. With publish.full.document.only it publishes only documents, so the consumer would never learn of
-// either. The reader must then copy a renamed collection, and if deletes become tombstones, also report a drop.
+// either. The reader must then copy a renamed collection, and if deletes become tombstones, also apply a drop.
 
 // settings are the parsed properties.
 type settings struct {
@@ -37,6 +37,8 @@ type settings struct {
 
 	topics     *topicMapper
 	key, value *output
+	// omitsShardKey reduces the key of an event to its _id.
+	omitsShardKey bool
 }
 
 func parseSettings(cfg connect.Config) (_ *settings, problems []connect.Problem) {
@@ -48,6 +50,7 @@ func parseSettings(cfg connect.Config) (_ *settings, problems []connect.Problem)
 	if s.scope.Database == "" && s.scope.Collection != "" {
 		check("collection", errors.New("needs the property database"))
 	}
+	s.omitsShardKey = !cfg.Bool(shardKeyProperty) && (s.copies() || cfg.IsSet(shardKeyProperty))
 	var err error
 	s.pipeline, err = bsondoc.ParseSetting(cfg.String("pipeline"), bsondoc.ParseList)
 	check("pipeline", err)
@@ -66,6 +69,22 @@ func parseSettings(cfg connect.Config) (_ *settings, problems []connect.Problem)
 	s.value, err = newOutput(cfg, "value", defaultValueSchema)
 	check("output.schema.value", err)
 	return s, problems
+}
+
+const shardKeyProperty = "ottla.key.has.shard.key"
+
+// EarlierDefaults returns the settings that keep an existing connector as it is.
+func EarlierDefaults() []connect.EarlierDefault {
+	return append(client.EarlierDefaults(client.TLSProperty, client.FromProperties), connect.EarlierDefault{
+		Version:  1,
+		Property: shardKeyProperty,
+		Value:    "true",
+		Applies: func(cfg connect.Config) bool {
+			isReplicaSet := strings.Contains(strings.ToLower(cfg.String(client.URIProperty)), "replicaset=")
+			return (&settings{cfg: cfg}).copies() && !isReplicaSet
+		},
+		Risk: "a copied document of a sharded collection has another key than its later records",
+	})
 }
 
 func parseCollation(text string) (*options.Collation, error) {
@@ -160,7 +179,9 @@ func (s *settings) readerOptions() reader.Options {
 		AllowDiskUse: cfg.Bool(copyPrefix + "allow.disk.use"),
 	}
 	if s.mirrors() {
-		o.OnDrop = cfg.String(reader.DropProperty)
+		if o.OnDrop = cfg.String(reader.DropProperty); o.OnDrop == dropAuto {
+			o.OnDrop = reader.DropTruncate
+		}
 	}
 	return o
 }

@@ -70,8 +70,8 @@ func streamProperties() connect.ConfigDef {
 		},
 		{
 			Name:    reader.DropProperty,
-			Default: reader.DropFail,
-			Values:  []string{reader.DropFail, reader.DropWarn},
+			Default: dropAuto,
+			Values:  []string{dropAuto, reader.DropFail, reader.DropWarn},
 			Doc:     "What happens when a collection is dropped, renamed or replaced, if deletes become tombstones.",
 		},
 	}
@@ -143,6 +143,9 @@ func recordProperties() connect.ConfigDef {
 		client.Flag(tombstones, false, "Whether a delete then becomes a tombstone. Otherwise it has no record."),
 		client.Flag("change.stream.document.key.as.key", true,
 			"Whether a key in JSON or BSON is the event's `documentKey`, and not its resume token."),
+		client.Flag(shardKeyProperty, false,
+			"Whether that key has the shard key beside `_id`. If this is not set, it does unless the source copies "+
+				"existing documents, whose keys have only `_id`."),
 		{
 			Name:    "output.format.key",
 			Default: "json",

@@ -184,6 +184,11 @@ func (p *publisher) keyDocument(e *reader.Event) bson.Raw {
 		return e.Raw
 	}
 	if key := e.Document("documentKey"); key != nil && p.cfg.Bool("change.stream.document.key.as.key") {
+		// A copied document has only its _id as the key, and its later records must have the same key.
+		if id := key.Lookup("_id"); p.omitsShardKey && !id.IsZero() {
+			value := bsoncore.Value{Type: bsoncore.Type(id.Type), Data: id.Value}
+			return bsoncore.BuildDocument(nil, bsoncore.AppendValueElement(nil, "_id", value))
+		}
 		return key
 	}
 	return bsoncore.BuildDocument(nil, bsoncore.AppendDocumentElement(nil, "_id", e.Document("_id")))
@@ -222,11 +227,6 @@ func (p *publisher) reject(
 		return nil
 	}
 	return fmt.Errorf("%s: %w", where, cause)
-}
-
-// Truncate is never called, because this connector's properties do not allow reader.DropTruncate.
-func (p *publisher) Truncate(context.Context, reader.Namespace, *reader.Event, reader.Position) error {
-	return errors.New("this connector's format has no truncate event")
 }
 
 // Advance stores the position. It also writes a heartbeat, if one is due and the position has moved.
