@@ -32,8 +32,16 @@ type action struct {
 	source   []byte // the document, within lines
 	// unchanged are the fields of source that must get their stored values before it is sent.
 	unchanged []string
-	done      bool // written or skipped
+	// patch is the updateDescription of MongoDB that makes source of the stored document.
+	patch any
+	// usesGTE lets the action replace a document that has its own version. After a reset of the offsets, the last record
+	// of each key is then written again, while an earlier one, as of a task that has lost its partition, is not.
+	usesGTE  bool
+	conflict error // it has lost against a higher offset, and is not settled yet
+	done     bool  // written or skipped
 }
+
+func (a *action) needsStored() bool { return a.unchanged != nil || a.patch != nil }
 
 // document identifies a document. The ID is empty if the cluster assigns it.
 type document struct{ index, id string }
@@ -51,12 +59,15 @@ type topicSettings struct {
 	index        string
 	id           string
 	ignoreSchema bool
-	dates        dateFields // nil until the index's mapping has been read
+	dates        dateFields        // nil until the index's mapping has been read
+	origins      map[string]origin // by Kafka topic, once checkOrigin has seen it
 }
 
 func (s *settings) forTopic(topic string) (t topicSettings, err error) {
 	t.id = s.keyID
-	if s.cfg.Bool("key.ignore") || slices.Contains(s.cfg.List("topic.key.ignore"), topic) {
+	// A data stream cannot replace a document, so with keys as IDs it would keep only the first record of each key.
+	isLog := s.stream && !s.cfg.IsSet("key.ignore") && !s.cfg.IsSet("topic.key.ignore")
+	if isLog || s.cfg.Bool("key.ignore") || slices.Contains(s.cfg.List("topic.key.ignore"), topic) {
 		t.id = s.otherID
 	}
 	t.ignoreSchema = s.cfg.Bool("schema.ignore") || slices.Contains(s.cfg.List("topic.schema.ignore"), topic)
@@ -72,7 +83,7 @@ type builder struct {
 }
 
 // build returns the action of an upsert, a delete or a truncation.
-func (b *builder) build(r *connect.SinkRecord, e edit, t topicSettings) (_ *action, err error) {
+func (b *builder) build(r *connect.SinkRecord, e edit, t *topicSettings) (_ *action, err error) {
 	a := &action{record: r, document: document{index: t.index}, op: "index", version: -1, unique: t.id == idOffset}
 	var source []byte
 	if e.op == change.Upsert {
@@ -83,9 +94,10 @@ func (b *builder) build(r *connect.SinkRecord, e edit, t topicSettings) (_ *acti
 	}
 	// An update counts versions by itself, so a delete after it cannot use the offset either.
 	if t.id == idKey && !b.stream && !b.upsert {
-		if a.version, err = b.version(r); err != nil {
+		if a.version, err = b.version(r, t); err != nil {
 			return nil, err
 		}
+		a.usesGTE = b.versionHeader == ""
 	}
 	switch {
 	case e.op == change.Truncate:
@@ -93,12 +105,14 @@ func (b *builder) build(r *connect.SinkRecord, e edit, t topicSettings) (_ *acti
 		return a, nil
 	case e.op == change.Delete:
 		a.op = "delete"
+	case e.op == change.Patch:
+		a.patch = e.value
 	case b.stream:
 		a.op = "create"
 	case b.upsert:
 		a.op = "update"
 	}
-	if a.document.id, err = documentID(r, e.key, t.id); err != nil {
+	if a.document.id, err = documentID(r, e.key, t); err != nil {
 		return nil, err
 	}
 	if a.routing, err = b.routing(e.key, source); err != nil {
@@ -136,17 +150,29 @@ func (a *action) appendHeader(dst []byte) []byte {
 		dst = convert.AppendJSONString(append(dst, `,"routing":`...), a.routing)
 	}
 	if a.version >= 0 {
-		dst = strconv.AppendInt(append(dst, `,"version_type":"external","version":`...), a.version, 10)
+		dst = append(dst, `,"version_type":"external`...)
+		if a.usesGTE {
+			dst = append(dst, "_gte"...)
+		}
+		dst = strconv.AppendInt(append(dst, `","version":`...), a.version, 10)
 	}
 	return dst
 }
 
-func documentID(r *connect.SinkRecord, key any, strategy string) (id string, err error) {
-	switch strategy {
+func documentID(r *connect.SinkRecord, key any, t *topicSettings) (id string, err error) {
+	switch t.id {
 	case idKey:
 		id, err = keyText(key)
 	case idOffset:
-		id = r.Topic + "+" + strconv.Itoa(int(r.Origin.Partition)) + "+" + strconv.FormatInt(r.Origin.Offset, 10)
+		from := t.origins[r.Origin.Topic]
+		name := r.Topic
+		if from.Named {
+			name = r.Origin.Topic
+		}
+		id = name + "+" + strconv.Itoa(int(r.Origin.Partition)) + "+" + strconv.FormatInt(r.Origin.Offset, 10)
+		if from.Generation > 0 {
+			id += "+" + strconv.FormatInt(from.Generation, 10)
+		}
 	}
 	if len(id) > maxIDBytes {
 		return "", fmt.Errorf("document ID too long: %d bytes, and the limit is %d", len(id), maxIDBytes)
@@ -155,6 +181,7 @@ func documentID(r *connect.SinkRecord, key any, strategy string) (id string, err
 }
 
 func keyText(key any) (string, error) {
+	key = rowID(key)
 	switch key.(type) {
 	case string, int8, int16, int32, int64:
 		if key != "" {
@@ -169,9 +196,9 @@ func keyText(key any) (string, error) {
 	return "", errors.New("the key is null or empty (set one with the transform ValueToKey, or set key.ignore=true)")
 }
 
-func (b *builder) version(r *connect.SinkRecord) (int64, error) {
+func (b *builder) version(r *connect.SinkRecord, t *topicSettings) (int64, error) {
 	if b.versionHeader == "" {
-		return r.Origin.Offset, nil
+		return t.origins[r.Origin.Topic].Generation<<offsetBits + r.Origin.Offset, nil
 	}
 	for _, h := range slices.Backward(r.Headers) {
 		if h.Name != b.versionHeader {
@@ -204,15 +231,21 @@ func (b *builder) routing(key any, source []byte) (string, error) {
 }
 
 // encode returns the document, which is valid until the next call.
-func (b *builder) encode(r *connect.SinkRecord, e edit, t topicSettings) (_ []byte, err error) {
+func (b *builder) encode(r *connect.SinkRecord, e edit, t *topicSettings) (_ []byte, err error) {
 	schema := e.schema
 	value := e.value
 	if !t.ignoreSchema {
-		m := mapper{compact: b.cfg.Bool("compact.map.entries"), widens: e.schema != r.ValueSchema}
+		m := mapper{compact: b.cfg.Bool("compact.map.entries")}
 		if value, err = m.value(schema, value, place{dates: t.dates}); err != nil {
 			return nil, err
 		}
 		schema = nil
+	}
+	if members, isObject := value.(connect.Map); isObject && t.id == idKey {
+		value = withoutOwnID(members, e.key)
+	}
+	if b.upsert {
+		value = withExactDecimals(value, e.schema != nil)
 	}
 	b.encoder.KeepNulls = true
 	switch b.source, err = b.encoder.Append(b.source[:0], schema, value); {

@@ -19,10 +19,16 @@ import (
 // maxBatchLength keeps a response with an error for every item below maxResponseBytes.
 const maxBatchLength = 10_000
 
+// failureStoreType is the type of the error that stands for item.FailureStore.
+const failureStoreType = "failure_store"
+
 // item is the result of an action.
 type item struct {
 	Status int
 	Error  *cause
+	// FailureStore is "used" if Elasticsearch has put a document aside instead of adding it to its data stream. The
+	// status is then that of a success.
+	FailureStore string `json:"failure_store"`
 }
 
 // outcome is what follows from an item.
@@ -70,7 +76,7 @@ func (it item) outcome(a *action) outcome {
 	}
 	switch e.Type {
 	case "mapper_parsing_exception", "document_parsing_exception", "strict_dynamic_mapping_exception",
-		"mapper_exception",
+		"mapper_exception", failureStoreType,
 		"illegal_argument_exception", "action_request_validation_exception":
 		return malformed
 	}
@@ -157,7 +163,7 @@ func (s *sink) post(ctx context.Context, actions []*action) (*httpclient.Respons
 		lines[i] = a.lines
 	}
 	r := httpclient.Request{
-		Method: http.MethodPost, URL: "/_bulk?filter_path=error,items.*.status,items.*.error",
+		Method: http.MethodPost, URL: "/_bulk?filter_path=error,items.*.status,items.*.error,items.*.failure_store",
 		Header: http.Header{"Content-Type": {"application/x-ndjson"}}, Body: bytes.Join(lines, nil),
 	}
 	if s.cfg.Bool("connection.compression") {
@@ -190,6 +196,10 @@ func parseItems(resp *httpclient.Response, n int) (items []item, _ error) {
 	err := json.Unmarshal(resp.Body, &body)
 	for _, byOp := range body.Items {
 		for _, it := range byOp {
+			if it.FailureStore == "used" && it.Error == nil {
+				it.Error = &cause{Type: failureStoreType, Reason: "the document is not in the data stream, " +
+					"but in its failure store, which has the cause"}
+			}
 			if it.Error != nil || it.Status/100 == 2 || it.Status == http.StatusNotFound { // a delete may find nothing
 				items = append(items, it)
 			}
@@ -228,7 +238,8 @@ func (s *sink) settle(ctx context.Context, a *action, o outcome, reason error) (
 		reason = fmt.Errorf("index %s: %w", a.document.index, reason)
 	}
 	switch {
-	case o == written && a.unchanged == nil:
+	case o == written && a.sweeps:
+	case o == written && !a.needsStored():
 		s.losses.Refresh(a.record)
 	case o == written:
 		s.losses.Refresh(a.record, lossConflict)
@@ -239,24 +250,71 @@ func (s *sink) settle(ctx context.Context, a *action, o outcome, reason error) (
 	case o == exists:
 		s.conflicts.Add(1)
 	case o != conflict:
-	case s.onConflict == "fail":
+	case a.usesGTE: // settleConflicts decides whether it is sent again
+		a.conflict = reason
+		return nil
+	default:
+		return s.settleConflict(ctx, a, reason)
+	}
+	a.done = err == nil
+	return err
+}
+
+// settleConflict applies behavior.on.version.conflict.
+func (s *sink) settleConflict(ctx context.Context, a *action, reason error) (err error) {
+	behavior := s.onConflict
+	// Offsets conflict whenever records are repeated, as after a crash.
+	if a.usesGTE && !s.cfg.IsSet(conflictProperty) {
+		behavior = "ignore"
+	}
+	switch behavior {
+	case "fail":
 		err = s.bad.Fail(ctx, a.record,
 			fmt.Errorf("%w; to keep the stored document, set behavior.on.version.conflict=warn", reason))
-	case s.onConflict == "report":
+	case "report":
 		err = s.bad.Skip(ctx, a.record, reason, false)
 	default:
 		s.conflicts.Add(1)
-		if s.hasOffsetVersion(a) {
+		if a.usesGTE {
 			// If the record is only repeated, the one that has set the higher version follows, and ends the warning.
 			s.losses.Outdate(a.record, lossConflict, "index "+a.document.index+" lacks records whose documents have "+
-				"higher versions. Unless the task is only repeating records, keys have moved to another partition "+
-				"or offsets are in use again; write the topic to a new index")
+				"higher versions. Unless the task is only repeating records, a key is in another partition or topic "+
+				"too; write the topic to a new index")
 		}
-		if s.onConflict == "warn" {
+		if behavior == "warn" {
 			s.env.Log.Warn("version conflict; keeping the stored document",
 				"record", a.record.Origin.String(), "error", reason)
 		}
 	}
 	a.done = err == nil
 	return err
+}
+
+// errRenewed means that the versions of a topic have changed, so its records must be prepared again.
+var errRenewed = errors.New("the topic has a new generation")
+
+// settleConflicts settles the actions that have lost against higher offsets, unless those are no longer comparable.
+func (s *sink) settleConflicts(ctx context.Context, actions []*action) error {
+	checked := map[[2]string]bool{}
+	for _, a := range actions {
+		if a.conflict == nil {
+			continue
+		}
+		if names := [2]string{a.record.Topic, a.record.Origin.Topic}; !checked[names] {
+			checked[names] = true
+			t, err := s.topic(a.record)
+			if err != nil {
+				return err
+			}
+			if changed, err := s.checkOrigin(ctx, a.record, t, true); err != nil {
+				return err
+			} else if changed {
+				return errRenewed
+			}
+		}
+		if err := s.settleConflict(ctx, a, a.conflict); err != nil {
+			return err
+		}
+	}
+	return nil
 }

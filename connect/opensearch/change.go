@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
@@ -20,6 +21,11 @@ const (
 	changeProperty      = "ottla.change.event.handling.mode"
 	placeholderProperty = "unavailable.value.placeholder"
 	nullProperty        = "behavior.on.null.values"
+	conflictProperty    = "behavior.on.version.conflict"
+	truncateProperty    = "ottla.truncate.handling.mode"
+	// ignoreProperty has the effect of Aiven's default of nullProperty. To state that default would also stop the
+	// deletes of change events.
+	ignoreProperty = "ottla.ignore.tombstones.by.default"
 )
 
 // The values of changeProperty.
@@ -35,7 +41,7 @@ type edit struct {
 	// key is the record's key, or the ID that the columns of a table's key give.
 	key    any
 	schema *connect.Schema
-	value  any // the document of an upsert
+	value  any // the document of an upsert, or the updateDescription of a patch
 	// unchanged are the fields that have the placeholder of an unchanged large value.
 	unchanged []string
 }
@@ -56,7 +62,7 @@ func (s *settings) verbatim(r *connect.SinkRecord) (edit, error) {
 }
 
 // mayApply reports whether the documents of a topic can stand for rows.
-func (s *settings) mayApply(t topicSettings) bool {
+func (s *settings) mayApply(t *topicSettings) bool {
 	return t.id == idKey && !s.stream && s.cfg.String(changeProperty) != changeStore
 }
 
@@ -100,7 +106,7 @@ func (s *settings) interpret(r *connect.SinkRecord) (edit, error) {
 }
 
 func (s *settings) tombstone(r *connect.SinkRecord) (edit, error) {
-	if isObject(r.Key) && !s.cfg.IsSet(nullProperty) { // only a table's records can have such a key
+	if isObject(r.Key) && !s.cfg.IsSet(nullProperty) { // such a key has the columns of a table
 		return edit{op: change.Delete, key: rowID(r.Key)}, nil
 	}
 	e, err := s.verbatim(r)
@@ -112,7 +118,9 @@ func (s *settings) envelope(r *connect.SinkRecord, fields *change.Fields[any]) (
 	event, err := change.ReadEnvelope(cdc.Values{}, fields)
 	e := edit{op: event.Op, key: rowID(r.Key), value: fields.After.Value}
 	switch {
-	case err != nil || e.op == change.Patch:
+	case err != nil:
+	case e.op == change.Patch:
+		e.value = bsondoc.Member(r.Value, "updateDescription")
 	case e.op != change.Upsert:
 		if !s.deletes() {
 			e.op = change.None
@@ -163,16 +171,59 @@ func rowID(key any) any {
 	return string(text)
 }
 
+// idField is MongoDB's name for the ID of a document, which the cluster reserves.
+const idField = "_id"
+
+// withoutOwnID removes the field _id from a document if its key has the same value.
+func withoutOwnID(doc connect.Map, key any) connect.Map {
+	i := slices.IndexFunc(doc, func(e connect.Entry) bool { return e.Key == idField })
+	if i < 0 || convert.ToString(doc[i].Value) != convert.ToString(rowID(key)) {
+		return doc
+	}
+	return slices.Delete(slices.Clone(doc), i, i+1)
+}
+
+// sourceDocument returns the document for a record of the MongoDB source, whose key has the _id and whose value is
+// Extended JSON, parsed or not. It returns any other value as it is.
+func sourceDocument(key, value any) (any, error) {
+	keyText, _ := key.(string)
+	members, _ := key.(connect.Map)
+	if _, hasID := members.Get(idField); !hasID && !strings.HasPrefix(keyText, `{"_id"`) {
+		return value, nil
+	}
+	switch v := value.(type) {
+	case string:
+		return plainDocument(v)
+	case connect.Map:
+		if _, hasID := v.Get(idField); hasID {
+			text, err := convert.AppendJSON(nil, nil, v)
+			if err != nil {
+				return nil, err
+			}
+			return plainDocument(string(text))
+		}
+	}
+	return value, nil
+}
+
 // plainDocument converts the Extended JSON of MongoDB, whose wrappers would be mapped as objects. The cluster
 // reserves the name _id.
 func plainDocument(text string) (any, error) {
 	doc, err := bsondoc.Parse(text)
 	if err != nil {
-		return nil, fmt.Errorf("field after: %w", err)
+		return nil, fmt.Errorf("document of MongoDB: %w", err)
 	}
-	raw, err := bson.Marshal(bsondoc.Remove(doc, "_id"))
+	plain, err := plainJSON(doc)
 	if err != nil {
-		return nil, fmt.Errorf("field after: %w", err)
+		return nil, fmt.Errorf("document of MongoDB: %w", err)
 	}
-	return convert.ParseJSON([]byte(bsondoc.Format{Mode: bsondoc.Simplified}.Document(raw)))
+	return convert.ParseJSON(plain)
+}
+
+func plainJSON(doc bson.D) ([]byte, error) {
+	raw, err := bson.Marshal(bsondoc.Remove(doc, idField))
+	if err != nil {
+		return nil, err
+	}
+	return []byte(bsondoc.Format{Mode: bsondoc.Simplified, Compact: true}.Document(raw)), nil
 }

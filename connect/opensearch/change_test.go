@@ -42,8 +42,8 @@ func TestConformance(t *testing.T) {
 
 func TestActionsOfChangeEvents(t *testing.T) {
 	const (
-		index   = `{"index":{"_index":"t","_id":"1","version_type":"external","version":0}} `
-		deleted = `{"delete":{"_index":"t","_id":"1","version_type":"external","version":0}} `
+		index   = `{"index":{"_index":"t","_id":"1","version_type":"external_gte","version":0}} `
+		deleted = `{"delete":{"_index":"t","_id":"1","version_type":"external_gte","version":0}} `
 	)
 	key := connect.Map{{Key: "id", Value: "1"}}
 	document := `{"op":"c","after":"{\"_id\": 1,\"n\": {\"$numberLong\": \"2\"}}","source":{"connector":"mongodb"}}`
@@ -73,29 +73,8 @@ func TestActionsOfChangeEvents(t *testing.T) {
 	equal(t, rowID(connect.Map{{Key: "a", Value: int64(1)}, {Key: "b", Value: "x"}}), `{"a":1,"b":"x"}`)
 }
 
-func TestTimesOfRowsKeepOneForm(t *testing.T) {
-	m := mapper{widens: true}
-	for _, c := range []struct {
-		name  string
-		value any
-		want  any
-	}{
-		{"Date", int32(2), "1970-01-03"},
-		{"Timestamp", int64(1500), "1970-01-01T00:00:01.5Z"},
-		{"MicroTimestamp", int64(1500), "1970-01-01T00:00:00.0015Z"},
-		{"MicroTimestamp", int64(-9223372036832400000), int64(-9223372036832400000)},
-		{"ZonedTimestamp", "2026-11-01T10:00:00Z", "2026-11-01T10:00:00Z"},
-	} {
-		schema := &connect.Schema{Type: connect.TypeInt64, Name: "io.debezium.time." + c.name}
-		got, err := m.value(schema, c.value, place{})
-		if kind := m.mapping(schema, 0)["type"]; got != c.want || kind != "date" || err != nil {
-			t.Errorf("%+v: got the %v %v and the error %v", c, kind, got, err)
-		}
-	}
-}
-
 func TestSkippedChangesAreReported(t *testing.T) {
-	s := open(t, confluent, newScript(t).url)
+	s := open(t, confluent, newScript(t).url, truncateProperty, "warn")
 	for _, key := range []string{"1", "2"} {
 		s.put(record("t", key, `{"op":"u","after":null,"source":{"connector":"mongodb"}}`))
 	}
@@ -114,6 +93,9 @@ func TestSkippedChangesAreReported(t *testing.T) {
 	s.worker.Partitions = 2
 	s.put(event("t", 1, "t", "null")) // as Debezium writes it
 	contains(t, s.worker.Losses, "several partitions")
+
+	s = open(t, confluent, newScript(t).url)
+	contains(t, s.try(truncate), "several partitions", truncateProperty+"=warn")
 }
 
 func TestAnUpdateWithoutItsLargeValueIsALossUntilTheRowIsReplaced(t *testing.T) {
@@ -157,7 +139,7 @@ func changeEvents(s server) {
 	row.ValueSchema = envelope
 	open(s.T, confluent, s.URL).put(row)
 	equal(s.T, s.documents("widened")["k"], typedDocument)
-	contains(s.T, s.get("/widened/_mapping"), `"i8":{"type":"long"}`, `"f32":{"type":"double"}`)
+	contains(s.T, s.get("/widened/_mapping"), `"i8":{"type":"long"}`, `"f32":{"type":"double","ignore_malformed":true}`)
 
 	// An index that has whole events keeps getting them.
 	stored := event("events-by-key", 1, "c", `{"n":1}`)

@@ -213,43 +213,69 @@ func (c *cluster) createTemplate(ctx context.Context, stream string) error {
 	return c.put(ctx, path, object{"index_patterns": []string{stream}, "priority": 200, "data_stream": options})
 }
 
-// createMapping derives the mapping of an index from a schema, unless it has one, for example from
-// an index template. It returns the date fields of whichever mapping applies.
-func (c *cluster) createMapping(
-	ctx context.Context, name string, schema *connect.Schema, widens bool,
-) (dateFields, error) {
-	path := "/" + url.PathEscape(name) + "/_mapping"
-	resp, err := c.call(ctx, http.MethodGet, path, nil)
-	if err != nil || resp.Truncated { // only existing mappings are that long
-		return nil, err
+// readMappings returns the mapping of each index that a name stands for. isComplete is false if they are too long.
+func (c *cluster) readMappings(ctx context.Context, name string) (mappings []object, isComplete bool, _ error) {
+	resp, err := c.call(ctx, http.MethodGet, "/"+url.PathEscape(name)+"/_mapping", nil)
+	if err != nil || resp.Truncated {
+		return nil, false, err
 	}
 	var indexes map[string]struct{ Mappings object }
 	if !resp.OK() || json.Unmarshal(resp.Body, &indexes) != nil {
-		return nil, failure(resp)
+		return nil, false, refusal{failure(resp)}
 	}
-	var dates dateFields
-	exists := false
 	for _, index := range indexes {
-		dates = dates.with(index.Mappings)
-		fields, _ := index.Mappings["properties"].(object)
-		if c.stream {
-			delete(fields, c.streamTimestamp)
-		}
-		if len(fields) > 0 || index.Mappings["dynamic_templates"] != nil || index.Mappings["enabled"] == false {
-			exists = true
-		}
+		mappings = append(mappings, index.Mappings)
 	}
-	if exists {
-		return dates, nil
-	}
+	return mappings, true, nil
+}
 
-	m := mapper{compact: c.cfg.Bool("compact.map.entries"), widens: widens}
-	mapping := m.mapping(schema, 0)
-	dates = dates.with(mapping)
-	if fields, ok := mapping["properties"].(object); ok && c.stream {
-		delete(fields, c.streamTimestamp)
+// A refusal is a response that another attempt would get too.
+type refusal struct{ error }
+
+// createMapping derives the mapping of an index from a schema, unless it has one, for example from
+// an index template. It returns whichever mappings apply.
+func (c *cluster) createMapping(ctx context.Context, name string, schema *connect.Schema, m mapper) ([]object, error) {
+	mappings, isComplete, err := c.readMappings(ctx, name)
+	if err != nil || !isComplete { // only existing mappings are that long
+		return nil, err
 	}
-	return dates, c.put(ctx, path, mapping)
+	if slices.ContainsFunc(mappings, c.isDefined) {
+		return mappings, nil
+	}
+	mapping := m.mapping(schema, 0)
+	mappings = append(mappings, mapping)
+	if fields, ok := mapping["properties"].(object); ok && c.stream {
+		fields = maps.Clone(fields)
+		delete(fields, c.streamTimestamp)
+		mapping = object{"properties": fields}
+	}
+	return mappings, c.put(ctx, "/"+url.PathEscape(name)+"/_mapping", mapping)
+}
+
+// isDefined reports whether a mapping has more than that of a new index or data stream.
+func (c *cluster) isDefined(mapping object) bool {
+	fields, _ := mapping["properties"].(object)
+	count := len(fields)
+	if c.stream && fields[c.streamTimestamp] != nil {
+		count--
+	}
+	return count > 0 || mapping["dynamic_templates"] != nil || mapping["enabled"] == false
+}
+
+// preferDoubles makes a new index map fractions as doubles. Dynamic mapping chooses a float, which has seven digits and
+// rejects 1e39. It does nothing if the user may not read or put mappings.
+func (c *cluster) preferDoubles(ctx context.Context, name string) error {
+	mappings, isComplete, err := c.readMappings(ctx, name)
+	if errors.As(err, new(refusal)) {
+		return nil
+	}
+	if err != nil || !isComplete || len(mappings) == 0 || slices.ContainsFunc(mappings, c.isDefined) {
+		return err
+	}
+	doubles := object{"match_mapping_type": "double", "mapping": object{"type": "double"}}
+	templates := object{"dynamic_templates": []object{{"ottla_doubles": doubles}}}
+	_, err = c.call(ctx, http.MethodPut, "/"+url.PathEscape(name)+"/_mapping", templates)
+	return err
 }
 
 // hasEnvelopes reports whether the documents of an index may be whole change events, as its mapping shows.

@@ -7,6 +7,7 @@ import (
 	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/connect/internal/jsonpointer"
 	"ottla.dev/ottla/connect/internal/keystore"
+	"ottla.dev/ottla/connect/internal/logical"
 	"ottla.dev/ottla/internal/data/change"
 )
 
@@ -109,14 +110,14 @@ func documentConfig() connect.ConfigDef {
 			Name:    "key.ignore",
 			Type:    boolean,
 			Default: "false",
-			Doc:     "Whether to generate document IDs instead of using record keys.",
+			Doc:     "Whether to generate document IDs instead of using record keys. For a data stream, the default is `true`.",
 		},
 		{Name: "topic.key.ignore", Type: list, Doc: "The topics for which `key.ignore` is true."},
 		{
 			Name:    "schema.ignore",
 			Type:    boolean,
 			Default: "false",
-			Doc:     "Whether to leave mappings to the cluster, and write values exactly as `JsonConverter` does.",
+			Doc:     "Whether to leave mappings to the cluster, and write values other than decimals as `JsonConverter` does.",
 		},
 		{Name: "topic.schema.ignore", Type: list, Doc: "The topics for which `schema.ignore` is true."},
 		{
@@ -137,6 +138,13 @@ func documentConfig() connect.ConfigDef {
 			Values:  []string{changeAuto, changeApply, changeStore},
 			Doc:     "Whether [change events](#change-events) are applied to the documents of their rows, or stored as they are.",
 		},
+		{
+			Name:    truncateProperty,
+			Default: "fail",
+			Values:  []string{"fail", "warn"},
+			Doc:     "What happens if a [truncation](#change-events) cannot be applied.",
+		},
+		logical.Define("Which logical types are [converted](#indexes). `auto` is `all`, but only decimals with `schema.ignore`."),
 		{
 			Name:    placeholderProperty,
 			Default: change.DefaultPlaceholder,
@@ -276,8 +284,10 @@ func aivenConfig() connect.ConfigDef {
 			Name:    "behavior.on.null.values",
 			Default: "ignore",
 			Values:  []string{"ignore", "delete", "fail"},
-			Doc:     "What a tombstone does.",
+			Doc: "What a tombstone does. If this is not set and keys are the IDs, a tombstone that is no " +
+				"[change event](#change-events) fails the task.",
 		},
+		configdef.Flag(ignoreProperty, "false", "Whether such a tombstone is ignored instead."),
 		{
 			Name:    "behavior.on.malformed.documents",
 			Default: "fail",
@@ -288,7 +298,8 @@ func aivenConfig() connect.ConfigDef {
 			Name:    "behavior.on.version.conflict",
 			Default: "fail",
 			Values:  behaviors,
-			Doc:     "What happens to a record whose document has a higher version. Only `report` writes it to the dead-letter topic.",
+			Doc: "What happens to a record whose document has a higher version. Only `report` writes it to the dead-letter topic. " +
+				"If this is not set, a record whose document has a higher offset is ignored.",
 		},
 		{
 			Name:    "routing.type",

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/logical"
 )
 
 const (
@@ -22,8 +23,13 @@ type object = map[string]any
 // mapper derives a mapping from a schema, and the values that fit that mapping. It is used for one
 // schema or one value.
 type mapper struct {
-	compact      bool
-	widens       bool // numbers get the widest type of their kind, and dates and timestamps one form
+	compact bool
+	widens  bool // numbers get the widest type of their kind
+	// tolerates lets numeric and date fields keep the values of a database that the index cannot order, such as NaN and
+	// infinity. They are then only in the document's source.
+	tolerates    bool
+	toleratesNaN bool                    // the same for floats alone
+	converts     func(logical.Kind) bool // reports whether the values of a kind are converted; may be nil
 	fields       int
 	defaultBytes int
 }
@@ -38,7 +44,9 @@ func (m *mapper) mapping(s *connect.Schema, depth int) object {
 		return nil
 	}
 	fields := s.Fields
-	switch {
+	switch kind := logical.KindOf(s); {
+	case kind != logical.None && m.converts != nil && m.converts(kind):
+		return convertedMapping(kind)
 	case s.Type == connect.TypeArray:
 		return m.mapping(s.Value, depth)
 	case s.Type == connect.TypeMap && m.isObject(s):
@@ -50,11 +58,22 @@ func (m *mapper) mapping(s *connect.Schema, depth int) object {
 	}
 	properties := object{}
 	for _, f := range fields {
-		if field := m.mapping(f.Schema, depth+1); field != nil {
+		if field := m.mapping(f.Schema, depth+1); field != nil && (depth > 0 || f.Name != idField) {
 			properties[f.Name] = field
 		}
 	}
 	return object{"properties": properties}
+}
+
+func convertedMapping(kind logical.Kind) object {
+	switch kind {
+	case logical.Decimal, logical.VariableDecimal:
+		return object{"type": "double", "ignore_malformed": true}
+	case logical.Instant:
+		return object{"type": "date", "format": "strict_date_optional_time", "ignore_malformed": true}
+	default:
+		return object{"type": "keyword", "ignore_above": 256}
+	}
 }
 
 func (m *mapper) scalarMapping(s *connect.Schema) object {
@@ -66,9 +85,6 @@ func (m *mapper) scalarMapping(s *connect.Schema) object {
 		connect.TypeBytes:   "binary",
 	}[s.Type]
 	switch {
-	case m.widens && isCapturedTime(s):
-		// A database also has infinite times and years that the index cannot order.
-		return object{"type": "date", "format": "strict_date_optional_time", "ignore_malformed": true}
 	case s.Type == connect.TypeString:
 		return object{"type": "text", "fields": object{"keyword": object{"type": "keyword", "ignore_above": 256}}}
 	case s.Name == connect.DateName, s.Name == connect.TimeName, s.Name == connect.TimestampName:
@@ -81,6 +97,10 @@ func (m *mapper) scalarMapping(s *connect.Schema) object {
 		kind = "long"
 	}
 	mapping := object{"type": kind}
+	isFloat := s.Type == connect.TypeFloat32 || s.Type == connect.TypeFloat64
+	if m.toleratesNaN && isFloat || m.tolerates && (isFloat || kind == "double" || kind == "date") {
+		mapping["ignore_malformed"] = true
+	}
 	if s.Default != nil && !s.Optional && kind != "binary" { // a search must not find a null as its default
 		// Without a schema, a time is its milliseconds and a decimal is a number. Only NaN and infinity are quoted.
 		if text, err := convert.AppendJSON(nil, nil, s.Default); err == nil && text[0] != '"' {
@@ -127,9 +147,6 @@ func (m *mapper) value(s *connect.Schema, v any, at place) (any, error) {
 	case v == nil && !s.Optional:
 		return nil, errors.New("null value for a required field that has no default")
 	}
-	if m.widens && isCapturedTime(s) {
-		return timeText(s, v), nil
-	}
 	switch v := v.(type) {
 	case time.Time:
 		return timeNumber(s, v, at.dates)
@@ -171,6 +188,9 @@ func (m *mapper) structValue(v *connect.Struct, at place) (any, error) {
 		value, err := m.value(f.Schema, v.Values[i], at.member(f.Name))
 		if err != nil {
 			return nil, fmt.Errorf("field %.100s: %w", f.Name, err)
+		}
+		if converted, isDecimal := value.(connect.Decimal); isDecimal && f.Schema == nil {
+			value = withFraction(converted)
 		}
 		members[i] = connect.Entry{Key: f.Name, Value: value}
 	}

@@ -30,11 +30,13 @@ func Plugins() connect.Plugins {
 		withSettings(confluentSettings, connect.Connector{
 			Class: "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
 			Title: "Elasticsearch sink", Doc: elasticsearchDoc + "\n" + commonDoc, Config: confluentConfig(),
+			EarlierDefaults: confluentEarlierDefaults(),
 		}),
 		withSettings(aivenSettings, connect.Connector{
 			Class:   "io.aiven.kafka.connect.opensearch.OpensearchSinkConnector",
 			Aliases: []string{"io.aiven.kafka.connect.opensearch.OpenSearchSinkConnector"},
 			Title:   "OpenSearch sink", Doc: opensearchDoc + "\n" + commonDoc, Config: aivenConfig(),
+			EarlierDefaults: aivenEarlierDefaults(),
 		}),
 	}}
 }

@@ -8,33 +8,62 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 )
 
-// putFrom writes a record of the topic with an ID.
-func (s *task) putFrom(topic string, id byte) error {
-	records := connecttest.SinkRecords(0, record(topic, "a", fmt.Sprintf(`{"n":%d}`, id)))
+// putFrom writes a record with the key a, at an offset of the topic with an ID.
+func (s *task) putFrom(topic string, id byte, offset int64, n int) {
+	s.Helper()
+	records := connecttest.SinkRecords(offset, record(topic, "a", fmt.Sprintf(`{"n":%d}`, n)))
 	records[0].Assignment.TopicID = [16]byte{id}
-	return s.Put(s.Context(), records)
+	equal(s.T, s.Put(s.Context(), records), nil)
 }
 
-func recreatedTopic(t *testing.T, url, topic string, settings ...string) {
-	accepted := append([]string{"ottla.accept.loss", "1"}, settings...)
-	equal(t, open(t, confluent, url, settings...).putFrom(topic, 1), nil)
-	equal(t, open(t, confluent, url, settings...).putFrom(topic, 1), nil)
-	contains(t, open(t, confluent, url, settings...).putFrom(topic, 2), "an earlier topic", "ottla.accept.loss=1")
-	equal(t, open(t, confluent, url, accepted...).putFrom(topic, 2), nil)
-	contains(t, open(t, confluent, url, accepted...).putFrom(topic, 3), "an earlier topic", "ottla.accept.loss=2")
-}
+func generations(s server) {
+	const topic = "shop.again"
+	zombie := open(s.T, confluent, s.URL)
+	zombie.putFrom(topic, 1, 100, 1)
+	live := open(s.T, aiven, s.URL)
+	live.putFrom(topic, 2, 5, 2) // the topic was created again
+	live.putFrom(topic, 2, 4, 3)
+	equal(s.T, s.documents(topic), `map[a:{"n":2}]`)
+	zombie.putFrom(topic, 1, 101, 4)
+	equal(s.T, s.documents(topic), `map[a:{"n":2}]`)
 
-func TestAnIndexRejectsARecreatedTopic(t *testing.T) {
-	for _, ignoresKeys := range []string{"false", "true"} {
-		s := newScript(t)
-		s.mapping = `{"t":{"mappings":{"_meta":{"owner":"shop"}}}}`
-		recreatedTopic(t, s.url, "t", "key.ignore", ignoresKeys)
-		equal(t, s.sent(), "[1 1 2]")
-		contains(t, s.mapping, `"owner":"shop"`, `"ottla_topic:t":{"id":"AgAAAAAAAAAAAAAAAAAAAA","accepted":1}`)
+	live.worker.Partitions = 2
+	live.putFrom(topic, 2, 0, 5) // the key has moved to the new partition
+	equal(s.T, s.documents(topic), `map[a:{"n":5}]`)
+
+	for _, id := range []byte{1, 1, 2, 2} {
+		open(s.T, confluent, s.URL, "key.ignore", "true").putFrom("log", id, 0, int(id))
 	}
+	equal(s.T, s.documents("log"), `map[log+0+0:{"n":1} log+0+0+1:{"n":2}]`)
+}
+
+func TestAnIndexKeepsTheGenerationOfItsTopic(t *testing.T) {
+	s := newScript(t)
+	s.mapping = `{"t":{"mappings":{"_meta":{"owner":"shop","ottla_topic:t":{"id":"AQAAAAAAAAAAAAAAAAAAAA","accepted":1}}}}}`
+	for _, id := range []byte{1, 2, 2} {
+		open(t, confluent, s.url).putFrom("t", id, 7, 0)
+	}
+	contains(t, s.bodies[0], `"version":7}`)
+	contains(t, s.bodies[2], `"version":1125899906842631}`)
+	contains(t, s.mapping, `"owner":"shop"`,
+		`"ottla_topic:t":{"id":"AgAAAAAAAAAAAAAAAAAAAA","generation":1,"partitions":1,"accepted":1}`)
+}
+
+func TestTopicsWithOneNewNameHaveTheirOwnIDs(t *testing.T) {
+	s := newScript(t)
+	s.mapping = `{"t":{"mappings":{}}}`
+	sink := open(t, confluent, s.url, "key.ignore", "true", "topics", "eu,us")
+	records := connecttest.SinkRecords(0, numbered("a", "b")...)
+	for i, name := range []string{"eu", "us"} {
+		records[i].Origin = connect.Origin{TopicPartition: connect.TopicPartition{Topic: name}}
+		records[i].Assignment.TopicID = [16]byte{1}
+	}
+	equal(t, []any{sink.Put(t.Context(), records), sink.worker.Losses}, "[<nil> map[]]")
+	contains(t, s.bodies[0], `"eu+0+0"`, `"us+0+0"`)
 }
 
 func TestAConflictIsALossUntilTheLaterRecordIsRepeated(t *testing.T) {

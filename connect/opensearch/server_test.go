@@ -29,7 +29,11 @@ func TestOpenSearch(t *testing.T) {
 		run  func(server)
 	}{
 		{"versions", versions},
-		{"recreated topic", func(s server) { recreatedTopic(s.T, s.URL, "shop.again") }},
+		{"generations", generations},
+		{"logical types", logicalTypes},
+		{"plain documents", plainDocuments},
+		{"patches", patches},
+		{"shared index", truncationOfASharedIndex},
 		{"upserts", upserts},
 		{"change events", changeEvents},
 		{"mappings", mappings},
@@ -84,9 +88,14 @@ func versions(s server) {
 	stale := open(s.T, confluent, s.URL)
 	stale.put(records[:2]...)
 	contains(s.T, stale.host.Progress().Warnings, "2 records were not written")
-	contains(s.T, open(s.T, aiven, s.URL).try(records[0]), "version_conflict_engine_exception",
-		"behavior.on.version.conflict")
+	contains(s.T, open(s.T, aiven, s.URL, conflictProperty, "fail").try(records[0]),
+		"version_conflict_engine_exception", conflictProperty)
+	open(s.T, aiven, s.URL).put(records[0])
 	equal(s.T, s.documents("v"), want)
+
+	// After a reset of the offsets, a new transform changes the documents.
+	open(s.T, aiven, s.URL).put(records[0], records[1], record("V", "a", `{"masked":true}`))
+	equal(s.T, s.documents("v")["a"], `{"masked":true}`)
 }
 
 func upserts(s server) {
@@ -108,9 +117,10 @@ func mappings(s server) {
 	open(s.T, confluent, s.URL).put(typed("typed"), typed("own"))
 	equal(s.T, s.documents("typed")["k"], typedDocument)
 	equal(s.T, s.get("/typed/_mapping"),
-		`{"typed":{"mappings":{"properties":{"b":{"type":"binary"},"day":{"type":"date"},"dec":{"type":"double"},"f32":{"type":"float"},`+
+		`{"typed":{"mappings":{"properties":{"b":{"type":"binary"},"day":{"type":"date"},"dec":{"type":"double"},`+
+			`"f32":{"type":"float","ignore_malformed":true},`+
 			`"i16":{"type":"short"},"i8":{"type":"byte"},"ids":{"properties":{"key":{"type":"integer"},`+
-			`"value":{"type":"double"}}},"list":{"type":"boolean"},`+
+			`"value":{"type":"double","ignore_malformed":true}}},"list":{"type":"boolean"},`+
 			`"names":{"properties":{"k":{"type":"long"}}},"s":{"type":"text","fields":{"keyword":{"type":"keyword",`+
 			`"ignore_above":256}}},"ts":{"type":"date"}}}}}`)
 	contains(s.T, s.get("/typed/_count?q=day:2022-01-08"), `"count":1`)
@@ -152,7 +162,7 @@ func dataStreams(s server) {
 		"map[events+0+0:"+strings.TrimSuffix(typedDocument, "}")+`,"@timestamp":1700000000000}]`)
 	contains(s.T, s.get("/p-events/_mapping"), `.ds-p-events`, `"i8":{"type":"byte"}`)
 	open(s.T, aiven, s.URL, "data.stream.enabled", "true", "data.stream.timestamp.field", "ts").put(typed("own-time"))
-	equal(s.T, s.documents("own-time")["k"], typedDocument)
+	equal(s.T, s.documents("own-time")["own-time+0+0"], typedDocument)
 
 	logs := open(
 		s.T, confluent, s.URL, "data.stream.type", "logs", "data.stream.dataset", "app",
@@ -162,7 +172,8 @@ func dataStreams(s server) {
 	contains(s.T, logs.try(r), "logs-app-web", "create an index template")
 	s.Do("PUT", "/_index_template/logs", object{"index_patterns": []string{"logs-*-*"}, "data_stream": object{}}, nil)
 	logs.put(r)
-	equal(s.T, s.documents("logs-app-web"), `map[k:{"at":"2024-01-02T03:04:05Z","@timestamp":"2024-01-02T03:04:05Z"}]`)
+	equal(s.T, s.documents("logs-app-web"),
+		`map[Web+0+1:{"at":"2024-01-02T03:04:05Z","@timestamp":"2024-01-02T03:04:05Z"}]`)
 	// A data stream that is configured as an index rejects every document.
 	contains(s.T,
 		open(s.T, confluent, s.URL, "behavior.on.malformed.documents", "ignore").try(record("logs-app-web", "k", `{}`)),

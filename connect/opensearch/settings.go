@@ -37,15 +37,16 @@ type settings struct {
 
 	placeholder change.Placeholder
 
-	upsert          bool
-	keyID, otherID  string // the source of the ID where keys are used, and where they are ignored
-	versionHeader   string
-	onConflict      string
-	routeByKey      bool
-	routeByField    jsonpointer.Pointer
-	renames         map[string]string // by topic
-	renamesProperty string
-	existing        bool // every topic is in renames, and nothing is created
+	upsert            bool
+	keyID, otherID    string // the source of the ID where keys are used, and where they are ignored
+	versionHeader     string
+	onConflict        string
+	ignoresTombstones bool // see ignoreProperty
+	routeByKey        bool
+	routeByField      jsonpointer.Pointer
+	renames           map[string]string // by topic
+	renamesProperty   string
+	existing          bool // every topic is in renames, and nothing is created
 
 	stream          bool
 	streamName      func(topic string) string
@@ -181,7 +182,8 @@ func aivenSettings(env connect.Env) *settings {
 	}
 	s.upsert = c.String("index.write.method") == "upsert"
 	s.otherID = c.String("key.ignore.id.strategy")
-	s.onConflict = c.String("behavior.on.version.conflict")
+	s.onConflict = c.String(conflictProperty)
+	s.ignoresTombstones = c.Bool(ignoreProperty)
 	if s.upsert && s.otherID == idNone && (c.Bool("key.ignore") || len(c.List("topic.key.ignore")) > 0) {
 		s.fail("key.ignore.id.strategy", "an upsert needs a document ID; use record.key")
 	}

@@ -12,7 +12,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/internal/cache"
-	"ottla.dev/ottla/internal/data/change"
+	"ottla.dev/ottla/connect/internal/logical"
 )
 
 // minShare is the fewest actions that are worth a concurrent request.
@@ -31,14 +31,15 @@ const (
 // sink implements connect.Sink.
 type sink struct {
 	*cluster
-	env       connect.Env
-	task      connect.SinkTask
-	bad       *badrecord.Handler
-	losses    *badrecord.Losses
-	builder   builder
-	topics    cache.Cache[string, *topic]
-	bulkBytes int
-	inFlight  int
+	env         connect.Env
+	task        connect.SinkTask
+	bad         *badrecord.Handler
+	losses      *badrecord.Losses
+	builder     builder
+	truncations *badrecord.Truncations
+	topics      cache.Cache[string, *topic]
+	bulkBytes   int
+	inFlight    int
 
 	conflicts, retries atomic.Int64
 }
@@ -48,16 +49,21 @@ type topic struct {
 	topicSettings
 	origin          string // the Kafka topic of its first record
 	created, mapped bool
+	hasDoubles      bool // preferDoubles has been called
 	collides        bool // its records come from several Kafka topics, and that has been reported
 	// probed is set once it is known whether the index stores envelopes instead of their rows.
 	probed, stores bool
-	checked        map[string][16]byte // the IDs of the Kafka topics that checkOrigin has passed
+
+	conversion conversion
+	// records converts the records that are documents, and envelopes those whose rows are.
+	records, envelopes *logical.Converter
 }
 
 func newSink(env connect.Env, task connect.SinkTask, settings *settings) *sink {
 	s := &sink{env: env, bad: badrecord.New(env, task), builder: builder{settings: settings}, bulkBytes: maxBulkBytes}
 	s.task = task
 	s.losses = badrecord.NewLosses(task)
+	s.truncations = badrecord.NewTruncations(task)
 	s.cluster = newCluster(settings, func(cause error) {
 		s.retries.Add(1)
 		s.report("retrying: " + cause.Error())
@@ -83,8 +89,8 @@ func (s *sink) report(activity string) {
 	if conflicts > 0 {
 		p.Warnings = append(p.Warnings, fmt.Sprintf(
 			"%d records were not written because of version conflicts. That is expected when records "+
-				"are repeated after a restart; if the number keeps growing, "+
-				"the topic was recreated or repartitioned and needs a new index, "+
+				"are repeated after a restart or a reset of the offsets; if the number keeps growing, "+
+				"a key is in several partitions or topics, "+
 				"or keys repeat in a data stream, which needs key.ignore=true", conflicts))
 	}
 	s.env.Host.Report(p)
@@ -112,119 +118,17 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 		}
 		if err := s.write(ctx, actions); err != nil {
 			first := actions[max(0, slices.IndexFunc(actions, func(a *action) bool { return !a.done }))]
-			return connect.PartialError{Written: first.position, Err: err}
+			if !errors.Is(err, errRenewed) {
+				return connect.PartialError{Written: first.position, Err: err}
+			}
+			next = first.position
+			continue
 		}
 		if invalid != nil {
 			return connect.PartialError{Written: next, Err: invalid}
 		}
 	}
 	return nil
-}
-
-// prepare returns the action of a record, if it has one, and creates its index.
-func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, error) {
-	t := s.topics.Entries[r.Topic]
-	if t == nil {
-		settings, err := s.forTopic(r.Topic)
-		if err != nil {
-			return nil, s.bad.Fail(ctx, r, err)
-		}
-		t = &topic{topicSettings: settings, origin: r.Origin.Topic, checked: map[string][16]byte{}}
-		s.topics.Put(r.Topic, t, 3*len(r.Topic))
-	}
-	if t.id == idOffset && t.origin != r.Origin.Topic && !t.collides {
-		t.collides = true
-		s.losses.Report(r, lossCollision, fmt.Sprintf(
-			"topics %s and %s are both renamed to %s, so records with the same partition and offset get the same "+
-				"document ID and only one is kept; use keys as IDs, or map the topics to the index instead of renaming them",
-			t.origin, r.Origin.Topic, r.Topic))
-	}
-	if err := s.probe(ctx, r, t); err != nil {
-		return nil, fmt.Errorf("cannot read the mapping of index %s: %w", t.index, err)
-	}
-	a, schema, err := s.action(r, t)
-	switch {
-	case errors.As(err, new(errNotObject)):
-		return nil, s.malformed(ctx, r, err)
-	case err != nil && s.cfg.Bool("drop.invalid.message"):
-		return nil, s.bad.Skip(ctx, r, err, true)
-	case err != nil:
-		return nil, s.bad.Fail(ctx, r,
-			fmt.Errorf("invalid record: %w; to skip such records, set drop.invalid.message=true", err))
-	case a == nil:
-		return nil, nil
-	case a.op == opTruncate:
-		isUnordered, err := badrecord.IsUnordered(ctx, s.task, r)
-		if isUnordered {
-			s.skipTruncate(r, t.index, "the topic has several partitions, and the others may have later rows")
-		}
-		if isUnordered || err != nil {
-			return nil, err
-		}
-	}
-	if !t.created {
-		if err := s.create(ctx, t.index); err != nil {
-			return nil, fmt.Errorf("cannot prepare index %s: %w", t.index, err)
-		}
-		t.created = true
-	}
-	if !t.mapped && !t.ignoreSchema && a.source != nil && schema != nil && schema.Type == connect.TypeStruct {
-		// A migration can widen a column, but a mapping never changes. Other records keep the Java connector's types.
-		isRowOfEnvelope := schema != r.ValueSchema
-		if t.dates, err = s.createMapping(ctx, t.index, schema, isRowOfEnvelope); err != nil {
-			return nil, fmt.Errorf(
-				"cannot create the mapping of index %s: %w; create one yourself, or set schema.ignore=true",
-				t.index, err)
-		}
-		t.mapped = true
-		return s.prepare(ctx, r) // the form of its dates was not known yet
-	}
-	if a.unique || s.hasOffsetVersion(a) {
-		if err := s.checkOrigin(ctx, r, t); err != nil {
-			return nil, err
-		}
-	}
-	return a, nil
-}
-
-func (s *sink) hasOffsetVersion(a *action) bool { return a.version >= 0 && s.versionHeader == "" }
-
-// probe finds out, at the first envelope of a topic, whether its index has been storing envelopes.
-func (s *sink) probe(ctx context.Context, r *connect.SinkRecord, t *topic) (err error) {
-	if t.probed || !s.mayApply(t.topicSettings) || s.cfg.String(changeProperty) != changeAuto {
-		return nil
-	}
-	if fields := scan(r.Value); fields.IsEnvelope() {
-		t.stores, err = s.hasEnvelopes(ctx, t.index)
-		t.probed = err == nil
-	}
-	return err
-}
-
-// action returns the action of a record, or nil, and the schema of its document.
-func (s *sink) action(r *connect.SinkRecord, t *topic) (*action, *connect.Schema, error) {
-	e, err := s.verbatim(r)
-	if s.mayApply(t.topicSettings) && !t.stores {
-		e, err = s.interpret(r)
-	}
-	switch {
-	case err != nil, e.op == change.None, e.op == change.Delete && t.id != idKey:
-		return nil, nil, err
-	case e.op == change.Patch:
-		// That is no error: the source also sends a patch if the document was deleted before its update was read,
-		// and the delete event then follows.
-		s.losses.Outdate(r, lossPatch, "index "+t.index+" has outdated documents, because updates of MongoDB without "+
-			"the whole document were skipped; set capture.mode=change_streams_update_full in the source, and run "+
-			"`ottla connect snapshot` for it")
-		return nil, nil, nil
-	case e.op == change.Truncate:
-		if reason := s.cannotTruncate(r, t.topicSettings); reason != "" {
-			s.skipTruncate(r, t.index, reason)
-			return nil, nil, nil
-		}
-	}
-	a, err := s.builder.build(r, e, t.topicSettings)
-	return a, e.schema, err
 }
 
 func (s *sink) malformed(ctx context.Context, r *connect.SinkRecord, cause error) error {
@@ -243,17 +147,16 @@ func (s *sink) write(ctx context.Context, actions []*action) error {
 		if err := s.write(ctx, actions[:last]); err != nil {
 			return err
 		}
-		if err := s.truncate(ctx, actions[last]); err != nil {
-			return fmt.Errorf("cannot empty index %s for a truncate event: %w", actions[last].document.index, err)
-		}
-		s.losses.Truncate(actions[last].record)
-		return nil
+		return s.truncate(ctx, actions[last])
 	}
 	ready, err := s.complete(ctx, actions)
 	if err != nil {
 		return err
 	}
-	return s.writeShares(ctx, ready)
+	if err := s.writeShares(ctx, ready); err != nil {
+		return err
+	}
+	return s.settleConflicts(ctx, ready)
 }
 
 // writeShares sends actions in concurrent requests. All actions of a document are in the same share.

@@ -222,7 +222,7 @@ func TestRequestsAreLimitedAndFailOver(t *testing.T) {
 		panic(http.ErrAbortHandler)
 	}))
 	defer down.Close()
-	open(t, confluent, down.URL+","+s.url, "bulk.size.bytes", "170", "max.retries", "0").
+	open(t, confluent, down.URL+","+s.url, "bulk.size.bytes", "178", "max.retries", "0").
 		put(numbered("a", "b", "c", "d", "e")...)
 	equal(t, s.sent(), "[01 23 4]")
 }
@@ -266,7 +266,7 @@ func TestActions(t *testing.T) {
 		props []string
 		want  string
 	}{
-		{confluent, nil, `{"index":{"_index":"my.topic","_id":"7","version_type":"external","version":0}} ` + value},
+		{confluent, nil, `{"index":{"_index":"my.topic","_id":"7","version_type":"external_gte","version":0}} ` + value},
 		{
 			confluent,
 			[]string{"external.version.header", "v", "topic.index.map", "_My.Topic:x"},
@@ -281,20 +281,20 @@ func TestActions(t *testing.T) {
 		{
 			confluent,
 			[]string{"data.stream.type", "LOGS", "data.stream.dataset", "d"},
-			`{"create":{"_index":"logs-d-_my.topic","_id":"7"}} {"at":2,"@timestamp":1700000000000}`,
+			`{"create":{"_index":"logs-d-_my.topic","_id":"_My.Topic+0+0"}} {"at":2,"@timestamp":1700000000000}`,
 		},
 		{
 			confluent,
 			[]string{
 				"external.resource.usage", "datastream", "topic.to.external.resource.mapping", "_My.Topic:s",
-				"data.stream.timestamp.field", "x,at,@timestamp",
+				"data.stream.timestamp.field", "x,at,@timestamp", "key.ignore", "false",
 			},
 			`{"create":{"_index":"s","_id":"7"}} {"at":2,"@timestamp":2}`,
 		},
 		{
 			aiven,
 			[]string{"data.stream.enabled", "true", "data.stream.prefix", "p"},
-			`{"create":{"_index":"p-my.topic","_id":"7"}} {"at":2,"@timestamp":1}`,
+			`{"create":{"_index":"p-my.topic","_id":"_My.Topic+0+0"}} {"at":2,"@timestamp":1}`,
 		},
 		{
 			aiven,
@@ -319,12 +319,11 @@ func TestWarningAboutCollidingIDs(t *testing.T) {
 	contains(t, s.worker.Losses, "topics t and other are both renamed to t")
 }
 
-// The IDs of a recreated topic look like those of repeated records, so the loss must be visible.
 func TestExistingOffsetIDsAreCounted(t *testing.T) {
 	const exists = `{"create":{"status":409,"error":{"type":"version_conflict_engine_exception","reason":"document already exists"}}}`
 	s := open(t, aiven, newScript(t, exists+" "+ok).url, "data.stream.enabled", "true", "key.ignore", "true")
 	s.put(numbered("a", "b")...)
-	contains(t, s.host.Progress().Warnings, "1 records were not written", "recreated")
+	contains(t, s.host.Progress().Warnings, "1 records were not written")
 }
 
 func TestSchemesOfURLs(t *testing.T) {
@@ -401,7 +400,9 @@ func TestValues(t *testing.T) {
 	open(t, confluent, s.url, "topic.schema.ignore", "t").put(typed("t"))
 	contains(t, s.bodies[0], typedDocument)
 	contains(t, s.bodies[1], `"names":[{"key":"k","value":1}]`)
-	contains(t, s.bodies[2], `"dec":"BOI="`, `"ids":[[2,0.5]]`, `"day":19000,`)
+	contains(t, s.bodies[2], `"dec":12.50`, `"ids":[[2,0.5]]`, `"day":19000,`)
+	open(t, confluent, s.url, "topic.schema.ignore", "t", "ottla.value.conversion", "none").put(typed("t"))
+	contains(t, s.bodies[3], `"dec":"BOI="`)
 }
 
 // withField returns a record whose value has one field.

@@ -8,25 +8,79 @@ import (
 	"net/url"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/badrecord"
 )
 
 // scrollTimeout is how long the cluster keeps a search between two of its pages.
 const scrollTimeout = "5m"
 
-// cannotTruncate returns why the documents that precede a truncate event cannot be told from others, or "".
-func (s *settings) cannotTruncate(r *connect.SinkRecord, t topicSettings) string {
+// maxPendingDeletes limits the memory of a truncation.
+const maxPendingDeletes = 2000
+
+// truncate applies a truncate event.
+func (s *sink) truncate(ctx context.Context, event *action) error {
+	r := event.record
+	isUnordered, err := badrecord.IsUnordered(ctx, s.task, r)
+	var obstacle string
 	switch {
-	case t.index != indexName(r.Origin.Topic):
-		return "the index is not named after the topic, so it may have other documents too"
+	case err != nil:
 	case s.versionHeader != "":
-		return "external.version.header leaves open which documents are older"
+		obstacle = "external.version.header leaves open which documents are older"
+	case !isUnordered && event.document.index == indexName(r.Origin.Topic):
+		err = s.empty(ctx, event)
+	default: // the index may have the later rows of other partitions, or the documents of other topics
+		obstacle, err = s.truncations.Apply(ctx, r, &remover{sink: s, event: event})
 	}
-	return ""
+	switch {
+	case err != nil:
+		return fmt.Errorf("cannot empty index %s for a truncate event: %w", event.document.index, err)
+	case obstacle == "":
+		s.losses.Truncate(r)
+		return nil
+	}
+	problem := fmt.Sprintf("the truncate event in %v cannot be applied, because %s; index %s keeps rows that its "+
+		"table has lost, so delete them", r.Origin, obstacle, event.document.index)
+	if s.cfg.String(truncateProperty) == "fail" {
+		return fmt.Errorf("%s, and set %s=warn to continue", problem, truncateProperty)
+	}
+	s.losses.Report(r, lossTruncate, problem)
+	return nil
 }
 
-func (s *sink) skipTruncate(r *connect.SinkRecord, index, reason string) {
-	s.losses.Report(r, lossTruncate, fmt.Sprintf("the truncate event in %v was skipped, because %s; index %s "+
-		"keeps the rows that its table has lost, so delete them", r.Origin, reason, index))
+// sweep returns the delete of a document for a truncate event. It has the version of the event, so that a repeated
+// event spares the documents of later records.
+func sweep(event *action, doc document, routing string) *action {
+	a := &action{record: event.record, document: doc, op: "delete", routing: routing, sweeps: true}
+	a.version = event.version
+	a.setSource(nil)
+	return a
+}
+
+// remover implements badrecord.Remover.
+type remover struct {
+	*sink
+	event   *action
+	pending []*action
+}
+
+func (m *remover) Remove(ctx context.Context, r *connect.SinkRecord) (obstacle string, err error) {
+	t, err := m.topic(r)
+	if err != nil {
+		return "", nil // the record has no index
+	}
+	if a, _, _ := m.action(r, t); a != nil && a.source != nil { // an invalid record has written nothing
+		m.pending = append(m.pending, sweep(m.event, a.document, a.routing))
+	}
+	if len(m.pending) >= maxPendingDeletes {
+		err = m.Flush(ctx)
+	}
+	return "", err
+}
+
+func (m *remover) Flush(ctx context.Context) error {
+	deletes := m.pending
+	m.pending = nil
+	return m.writeShares(ctx, deletes)
 }
 
 // page is a part of a search's result.
@@ -42,9 +96,9 @@ type page struct {
 	}
 }
 
-// truncate deletes each document with the version of the event, so that a repeated event spares those of later
-// records. A delete by query would remove them, and their versions would keep them from being written again.
-func (s *sink) truncate(ctx context.Context, event *action) error {
+// empty deletes the documents of an index one by one. A delete by query would also remove those of later records if
+// the event is repeated, and their versions would keep them from being written again.
+func (s *sink) empty(ctx context.Context, event *action) error {
 	path := "/" + url.PathEscape(event.document.index)
 	if _, err := s.page(ctx, path+"/_refresh", nil); err != nil {
 		return err
@@ -54,10 +108,7 @@ func (s *sink) truncate(ctx context.Context, event *action) error {
 	for err == nil && len(p.Hits.Hits) > 0 {
 		var deletes []*action
 		for _, hit := range p.Hits.Hits {
-			a := &action{record: event.record, op: "delete", version: event.version, routing: hit.Routing, sweeps: true}
-			a.document = document{index: event.document.index, id: hit.ID}
-			a.setSource(nil)
-			deletes = append(deletes, a)
+			deletes = append(deletes, sweep(event, document{index: event.document.index, id: hit.ID}, hit.Routing))
 		}
 		if err := s.writeShares(ctx, deletes); err != nil {
 			return err

@@ -3,13 +3,18 @@ package opensearch
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/bsondoc"
 )
 
-// This file puts the stored values in place of the placeholders of unchanged ones. A partial update would need no
-// read, but it has no external version, so a repeated record would overwrite a later one.
+// This file completes updates with the stored document: those with the placeholders of unchanged values, and those of
+// MongoDB that have only the changed fields. A partial update would need no read, but it has no external version, so a
+// repeated record would overwrite a later one.
 
 // fields are the members of a document.
 type fields = map[string]json.RawMessage
@@ -17,16 +22,21 @@ type fields = map[string]json.RawMessage
 // complete returns the actions that can be sent. It skips those whose unchanged values are unknown. That does not
 // fail the task, because a repeated update also finds no document if a later record has deleted it.
 func (s *sink) complete(ctx context.Context, actions []*action) ([]*action, error) {
-	if !slices.ContainsFunc(actions, func(a *action) bool { return a.unchanged != nil }) {
+	if !slices.ContainsFunc(actions, (*action).needsStored) {
 		return actions, nil
 	}
 	latest := map[document][]byte{} // nil if the document does not exist
 	var ready []*action
 	for i, a := range actions {
-		if _, known := latest[a.document]; a.unchanged != nil && !known {
+		if _, known := latest[a.document]; a.needsStored() && !known {
 			if err := s.readAhead(ctx, actions[i:], latest); err != nil {
 				return nil, fmt.Errorf("cannot read the unchanged values of index %s: %w", a.document.index, err)
 			}
+		}
+		if a.patch != nil && latest[a.document] == nil {
+			s.skipPatch(a.record, a.document.index)
+			a.done = true
+			continue
 		}
 		if missing := a.fill(latest[a.document]); missing != nil {
 			if err := s.bad.Skip(ctx, a.record, missing, true); err != nil {
@@ -44,6 +54,9 @@ func (s *sink) complete(ctx context.Context, actions []*action) ([]*action, erro
 
 // fill replaces the placeholders with the values of the document's previous version.
 func (a *action) fill(previous []byte) error {
+	if a.patch != nil {
+		return a.applyPatch(previous)
+	}
 	if a.unchanged == nil {
 		return nil
 	}
@@ -64,6 +77,25 @@ func (a *action) fill(previous []byte) error {
 	return err
 }
 
+func (a *action) applyPatch(previous []byte) error {
+	stored, storedErr := bsondoc.Parse(string(previous))
+	updated, updatedErr := bsondoc.UpdatedFields(a.patch)
+	if err := errors.Join(storedErr, updatedErr); err != nil {
+		return fmt.Errorf("cannot apply the update of MongoDB: %w", err)
+	}
+	source, err := plainJSON(bsondoc.ApplyUpdate(stored, updated, a.patch))
+	a.setSource(source)
+	return err
+}
+
+// skipPatch notes an update of MongoDB that cannot be applied. That is no error: a repeated update also finds no
+// document if a later record has deleted it.
+func (s *sink) skipPatch(r *connect.SinkRecord, index string) {
+	s.losses.Outdate(r, lossPatch, "index "+index+" has outdated documents, because updates of MongoDB without "+
+		"the whole document were skipped; set capture.mode=change_streams_update_full in the source, and run "+
+		"`ottla connect snapshot` for it")
+}
+
 // readAhead adds the stored documents that the next actions need to latest. The first action needs one.
 func (s *sink) readAhead(ctx context.Context, actions []*action, latest map[document][]byte) error {
 	const maxDocuments = 100
@@ -71,7 +103,7 @@ func (s *sink) readAhead(ctx context.Context, actions []*action, latest map[docu
 	for _, a := range actions {
 		_, known := latest[a.document]
 		listed := slices.ContainsFunc(wanted, func(w *action) bool { return w.document == a.document })
-		if a.unchanged != nil && !known && !listed && len(wanted) < maxDocuments {
+		if a.needsStored() && !known && !listed && len(wanted) < maxDocuments {
 			wanted = append(wanted, a)
 		}
 	}
