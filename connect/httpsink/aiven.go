@@ -42,12 +42,14 @@ func readAivenSettings(env connect.Env) *settings {
 		},
 		retryOn:         statuses{{http.StatusBadRequest, 999}},
 		onNull:          "fail",
+		asksOnNull:      true,
 		onError:         "fail",
 		tombstone:       errors.New("the record is a tombstone, which has no body to send"),
 		skipAdvice:      "set errors.tolerance=all and errors.deadletterqueue.topic.name, without batching.enabled",
 		batchSize:       1,
 		format:          formatTextOrJSON,
 		numericDecimals: c.String("decimal.format") == "NUMERIC",
+		statesBase64:    c.IsSet("decimal.format") && c.String("decimal.format") == "BASE64",
 	}
 	s.readAivenConnection(env)
 	s.addHeaders(s.header, "http.headers.additional", c.List("http.headers.additional"), "commas separate headers")

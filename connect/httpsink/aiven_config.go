@@ -63,7 +63,7 @@ func aivenBodyConfig() connect.ConfigDef {
 			Name:    "decimal.format",
 			Default: "BASE64",
 			Values:  []string{"BASE64", "NUMERIC"},
-			Doc:     "Whether a decimal in JSON is its unscaled value in base64, or a number.",
+			Doc:     "Whether a decimal in JSON is its unscaled value in base64, or a number. If this is not set, it is a number.",
 		},
 		{
 			Name:    "batching.enabled",

@@ -1,9 +1,6 @@
 package httpsink
 
-import (
-	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/connect/convert"
-)
+import "ottla.dev/ottla/connect"
 
 const (
 	maxPendingBytes = 8 << 20 // of rendered records; more are rendered after these are sent
@@ -67,11 +64,15 @@ func (p *planner) add(e entry, to destination, err error) {
 }
 
 // render returns a record's destination and its part of the body.
-func (s *settings) render(
-	r *connect.SinkRecord, encoder *convert.JSONEncoder,
-) (to destination, body []byte, err error) {
+func (s *sink) render(r *connect.SinkRecord) (to destination, body []byte, err error) {
 	if r.Value == nil && s.onNull == "fail" {
 		return to, nil, s.tombstone
+	}
+	if r, err = s.convert(r); err == nil {
+		err = s.checkWhole(r)
+	}
+	if err != nil {
+		return to, nil, err
 	}
 	if to.url, err = s.url.expand(r); err != nil || r.Value == nil {
 		to.method = "DELETE"
@@ -80,7 +81,7 @@ func (s *settings) render(
 	to.method = s.method
 	to.batchKey, _ = s.batchKey.expand(func(name string) (string, error) { return text(lookup(r, name)), nil })
 	if s.format == formatJSON || s.format == formatTextOrJSON && !isText(r.Value) {
-		body, err = encoder.Append(nil, r.ValueSchema, r.Value)
+		body, err = s.encoder.Append(nil, r.ValueSchema, r.Value)
 		return to, body, err
 	}
 	body = []byte(text(r.Value))

@@ -9,11 +9,14 @@ package httpsink
 import (
 	"context"
 	_ "embed" // for the manual
+	"errors"
 	"slices"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/configdef"
+	"ottla.dev/ottla/connect/internal/httpclient"
 	"ottla.dev/ottla/connect/internal/keystore"
+	"ottla.dev/ottla/connect/internal/logical"
 )
 
 //go:embed doc.md
@@ -36,12 +39,30 @@ func withSettings(read func(connect.Env) *settings, c connect.Connector) connect
 		Doc: "Whether a connector that skips failed requests also skips them if the API is unavailable, " +
 			"as the Java connector does.",
 	})
+	c.Config = append(c.Config, configdef.Group(c.Config[0].Group, connect.ConfigDef{
+		{
+			Name:    idempotencyProperty,
+			Default: "Idempotency-Key",
+			Check:   checkHeaderName,
+			Doc:     "The header whose value is the same in each repetition of a request. Empty means none.",
+		},
+		logical.Define("`auto` sends structs as JSON and decimals as numbers, unless another format is set. `all` " +
+			"also sends Debezium's dates and times as text."),
+	})...)
+	c.EarlierDefaults = append(c.EarlierDefaults, logical.EarlierDefault())
 	c.PluginDefaults = connect.KeepNulls()
 	c.Validate = func(_ context.Context, env connect.Env) []connect.Problem { return read(env).problems }
 	c.Sink = func(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
 		return openSink(ctx, env, task, read(env))
 	}
 	return c
+}
+
+func checkHeaderName(name string) error {
+	if name != "" && !httpclient.ValidHeaderName(name) {
+		return errors.New("must be the name of an HTTP header, or empty")
+	}
+	return nil
 }
 
 func isRetryLimit(p connect.Property) bool { return p.Name == "max.retries" }
@@ -53,6 +74,8 @@ func confluentConnector() connect.Connector {
 		Aliases: []string{"HttpSinkConnector", "HttpSink"},
 		Title:   "HTTP sink",
 		Doc:     doc,
+
+		EarlierDefaults: []connect.EarlierDefault{earlierTombstones()},
 		Config: slices.Concat(
 			requestConfig(),
 			bodyConfig(),
@@ -100,7 +123,8 @@ func requestConfig() connect.ConfigDef {
 			Name:    "behavior.on.null.values",
 			Default: "ignore",
 			Values:  []string{"ignore", "delete", "log", "fail"},
-			Doc:     "What a tombstone does. `delete` sends a DELETE request to its URL, and `fail` is an error for `behavior.on.error`.",
+			Doc: "What a tombstone does. `delete` sends a DELETE request to its URL, and `fail` is an error for `behavior.on.error`. " +
+				"If the URL has `${key}`, the default is `fail`.",
 		},
 		{
 			Name:    "http.connect.timeout.ms",
@@ -153,13 +177,13 @@ func bodyConfig() connect.ConfigDef {
 			Name:    "request.body.format",
 			Default: "string",
 			Values:  []string{"string", "json"},
-			Doc:     "Whether a value is sent as its text or as JSON.",
+			Doc:     "Whether a value is sent as its text or as JSON. If this is not set, a struct, a map or an array is JSON.",
 		},
 		{
 			Name:    "json.decimal.format",
 			Default: "BASE64",
 			Values:  []string{"BASE64", "NUMERIC"},
-			Doc:     "Whether a decimal in a JSON body is its unscaled value in base64, or a number.",
+			Doc:     "Whether a decimal in a JSON body is its unscaled value in base64, or a number. If this is not set, it is a number.",
 		},
 		{
 			Name:    "batch.max.size",

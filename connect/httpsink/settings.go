@@ -35,11 +35,15 @@ type settings struct {
 	onNull, onError string // values of Confluent's behavior.on.null.values and behavior.on.error
 	tombstone       error  // of a tombstone, if onNull is fail
 	skipAdvice      string // how to skip a record that fails the task
+	hasKeyedURL     bool   // it has ${key}
+	asksOnNull      bool   // the config leaves open what a tombstone does, and ignoring it could lose a delete
 	reports         bool   // the configuration has the reporter's properties
 
 	batchSize                 int
 	format                    format
 	numericDecimals           bool
+	statesBase64              bool // for decimals
+	labelsJSON                bool // a body that is one value of JSON gets that content type
 	prefix, separator, suffix string
 	replacements              []replacement
 
@@ -80,6 +84,7 @@ func readSettings(env connect.Env) *settings {
 		reports:         true,
 		batchSize:       int(c.Int("batch.max.size")),
 		numericDecimals: c.String("json.decimal.format") == "NUMERIC",
+		statesBase64:    c.IsSet("json.decimal.format") && c.String("json.decimal.format") == "BASE64",
 	}
 	s.client.ConnectTimeout = c.Millis("http.connect.timeout.ms")
 	s.client.Timeout = c.Millis("http.request.timeout.ms")
@@ -113,7 +118,9 @@ func readSettings(env connect.Env) *settings {
 	s.readHeaders(s.header, "sensitive.headers", "header.separator")
 	s.readBody()
 	s.readAuthentication()
-	if s.onNull == "delete" && !slices.Contains(s.url.names(), "key") {
+	s.hasKeyedURL = slices.Contains(s.url.names(), "key")
+	s.asksOnNull = s.hasKeyedURL && !c.IsSet(nullProperty)
+	if s.onNull == "delete" && !s.hasKeyedURL {
 		s.warn("behavior.on.null.values",
 			"http.api.url has no ${key}, so a tombstone sends DELETE to the URL of all records")
 	}
@@ -203,6 +210,11 @@ func (s *settings) readBody() {
 		s.separator = s.spaced("batch.separator")
 		s.suffix = s.spaced("batch.suffix")
 		s.readReplacements()
+		// Patterns are written for the text that the Java connector has, such as Struct{id=1}.
+		if s.converts() && !c.IsSet("request.body.format") && s.replacements == nil {
+			s.format = formatTextOrJSON
+			s.labelsJSON = s.header.Get("Content-Type") == "" && s.batchSize == 1 && s.prefix+s.suffix == ""
+		}
 	}
 	if s.header.Get("Content-Type") == "" {
 		s.header.Set("Content-Type", contentType)

@@ -12,6 +12,8 @@ import (
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/internal/httpclient"
+	"ottla.dev/ottla/connect/internal/logical"
+	"ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/retry/httpretry"
 )
@@ -31,12 +33,23 @@ type sink struct {
 	encoder  convert.JSONEncoder
 	token    token
 
+	converter   *logical.Converter
+	placeholder change.Placeholder
+	truncations *badrecord.Truncations
+	task        connect.SinkTask
+	previous    map[connect.TopicPartition]*connect.SinkRecord // the last record, if asksOnNull
+
 	requests, retries int
 	reported          time.Time
 }
 
 func openSink(ctx context.Context, env connect.Env, task connect.SinkTask, parsed *settings) (connect.Sink, error) {
 	s := &sink{settings: parsed, env: env, bad: badrecord.New(env, task), reporter: &reporter{}}
+	s.task = task
+	s.previous = map[connect.TopicPartition]*connect.SinkRecord{}
+	s.converter = s.newConverter()
+	s.truncations = badrecord.NewTruncations(task)
+	s.placeholder, _ = change.ParsePlaceholder(change.DefaultPlaceholder) // it is valid
 	s.encoder.KeepNulls = true
 	s.encoder.NumericDecimals = s.numericDecimals
 	err := connect.Errors(s.problems)
@@ -87,14 +100,18 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 // write returns how many of the first records are delivered or skipped.
 func (s *sink) write(ctx context.Context, records []*connect.SinkRecord) (int, error) {
 	for next := 0; next < len(records); {
+		if r := records[next]; s.isTruncation(r) {
+			if err := s.truncate(ctx, entry{record: r, position: next}); err != nil {
+				return next, err
+			}
+			next++
+			continue
+		}
+		first := next
 		plan := newPlanner(s.batchSize)
-		for ; next < len(records) && plan.bytes < maxPendingBytes; next++ {
-			switch r := records[next]; {
-			case r.Value == nil && s.onNull == "log":
-				s.env.Log.Info("skipping a tombstone", "record", r.Origin.String())
-			case r.Value != nil || s.onNull != "ignore":
-				to, body, err := s.render(r, &s.encoder)
-				plan.add(entry{r, next, body}, to, err)
+		for ; next < len(records) && plan.bytes < maxPendingBytes && !s.isTruncation(records[next]); next++ {
+			if err := s.add(ctx, plan, entry{record: records[next], position: next}); err != nil {
+				return first, err
 			}
 		}
 		for _, b := range plan.batches {
@@ -107,6 +124,24 @@ func (s *sink) write(ctx context.Context, records []*connect.SinkRecord) (int, e
 		}
 	}
 	return len(records), nil
+}
+
+// add renders a record and adds it to a plan, unless it is a tombstone that is skipped.
+func (s *sink) add(ctx context.Context, plan *planner, e entry) error {
+	r := e.record
+	switch isRedundant, err := s.isRedundant(ctx, r); {
+	case isRedundant || err != nil:
+		return err
+	case r.Value == nil && r.Key != nil && s.asksOnNull && s.onNull == "ignore":
+		plan.add(e, destination{}, errUndecided)
+	case r.Value == nil && s.onNull == "log":
+		s.env.Log.Info("skipping a tombstone", "record", r.Origin.String())
+	case r.Value != nil || s.onNull != "ignore":
+		var to destination
+		to, e.body, err = s.render(r)
+		plan.add(e, to, err)
+	}
+	return nil
 }
 
 // deliver sends a batch, reports its outcome and applies behavior.on.error.
@@ -157,7 +192,7 @@ func isOutage(resp *httpclient.Response) bool {
 	return false
 }
 
-// send returns the last response, if there is one, and an error unless its status is 2xx.
+// send returns the last response, if there is one, and an error unless the request has succeeded.
 func (s *sink) send(ctx context.Context, b *batch) (*httpclient.Response, error) {
 	request := httpclient.Request{
 		Method:      b.method,
@@ -167,6 +202,7 @@ func (s *sink) send(ctx context.Context, b *batch) (*httpclient.Response, error)
 		Secrets:     s.secrets,
 		SecretURL:   true,
 	}
+	request.Header = s.headerOf(b, request.Body)
 	for attempt := range retry.Every(0).Loop(ctx) {
 		retries := attempt.Number - 1
 		resp, err := s.attempt(ctx, request)
@@ -174,7 +210,7 @@ func (s *sink) send(ctx context.Context, b *batch) (*httpclient.Response, error)
 		if failed := (tokenError{}); errors.As(err, &failed) {
 			resp = failed.resp
 			retriable = failed.resp == nil || httpretry.Transient(failed.resp.Status)
-		} else if err == nil && !resp.OK() {
+		} else if err == nil && !resp.OK() && !isGone(b, resp) {
 			err = resp.Err()
 			retriable = s.retryOn.contains(resp.Status)
 		}
@@ -194,13 +230,29 @@ func (s *sink) send(ctx context.Context, b *batch) (*httpclient.Response, error)
 	return nil, ctx.Err()
 }
 
+// isGone reports whether a DELETE has found nothing to delete, as happens when it is repeated.
+func isGone(b *batch, resp *httpclient.Response) bool {
+	return b.method == http.MethodDelete && (resp.Status == http.StatusNotFound || resp.Status == http.StatusGone)
+}
+
+func (s *sink) headerOf(b *batch, body []byte) http.Header {
+	header := maps.Clone(s.header)
+	if b.method == http.MethodDelete {
+		header.Del("Content-Type")
+	} else if s.labelsJSON && !isText(b.entries[0].record.Value) {
+		header.Set("Content-Type", "application/json")
+	}
+	if name := s.cfg.String(idempotencyProperty); name != "" && header.Get(name) == "" {
+		header.Set(name, s.idempotencyKey(b, body))
+	}
+	return header
+}
+
 // attempt sends a request. If the server rejects a token that was cached, it is sent again with a new one.
 func (s *sink) attempt(ctx context.Context, r httpclient.Request) (*httpclient.Response, error) {
+	header := r.Header
 	for {
-		r.Header = maps.Clone(s.header)
-		if r.Method == http.MethodDelete {
-			r.Header.Del("Content-Type")
-		}
+		r.Header = maps.Clone(header)
 		cached := s.token.valid(time.Now())
 		if s.oauth != nil {
 			if !cached {

@@ -131,7 +131,11 @@ func TestRequests(t *testing.T) {
 			nil,
 			"[POST /%C3%A9/t/a%2Fb%3Fc%23d%26e%3Df%20g%2B%25%0D%0A%40?k=a%2Fb%3Fc%23d%26e%3Df%20g%2B%25%0D%0A%40 1]",
 		},
-		{"/${o.id}", records(nil, object(int64(7))), []string{"request.method", "patch"}, "[PATCH /7 {o={id=7}}]"},
+		{
+			"/${o.id}", records(nil, object(int64(7))),
+			[]string{"request.method", "patch", "request.body.format", "string"},
+			"[PATCH /7 {o={id=7}}]",
+		},
 		{"?q=${key}", records("", "1"), nil, "[POST /?q= 1]"},
 		{
 			"/",
@@ -140,7 +144,8 @@ func TestRequests(t *testing.T) {
 			"[POST / <1\n2> POST / <3>]",
 		},
 		{"/", records("a", "1", "b", "2"), []string{"batch.max.size", "2", "batch.seperator", ";"}, "[POST / 1;2]"},
-		{"/", price, []string{"request.body.format", "json"}, `[POST / ["BOI="]]`},
+		{"/", price, []string{"request.body.format", "json"}, "[POST / [12.50]]"},
+		{"/", price, []string{"request.body.format", "json", "json.decimal.format", "base64"}, `[POST / ["BOI="]]`},
 		{"/", price, []string{"request.body.format", "json", "json.decimal.format", "numeric"}, "[POST / [12.50]]"},
 		{
 			"/", records("a", "Struct{MESSAGE=late}"),
@@ -182,7 +187,7 @@ func TestRequests(t *testing.T) {
 		{ // the key k must not overtake itself
 			"/${o.id}", records("j", object("x"), "k", object("y"), "k", object("x")),
 			[]string{"batch.max.size", "9"},
-			"[POST /x {o={id=x}} POST /y {o={id=y}} POST /x {o={id=x}}]",
+			`[POST /x {"o":{"id":"x"}} POST /y {"o":{"id":"y"}} POST /x {"o":{"id":"x"}}]`,
 		},
 	} {
 		a := newAPI(t, nil)
