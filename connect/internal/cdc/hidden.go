@@ -67,6 +67,9 @@ func (s *Settings) checkHidden(t *Table, columns []Column) {
 	t.hiding = &tableHiding{}
 	for i, c := range columns {
 		s.review.noteColumn(s, t.name+"."+c.Name)
+		if c.Absent { // the stream does not even name it
+			continue
+		}
 		t.hiding.columns = append(t.hiding.columns, c.Name)
 		rule, isHidden := s.hidingRuleOf(t.ID, c.Name)
 		if !isHidden {
@@ -125,6 +128,10 @@ func (s *Settings) ValidateHidden(describe func() error) []connect.Problem {
 		return nil
 	}
 	review := &columnReview{matched: map[int]bool{}}
+	if strings.EqualFold(strings.TrimSpace(s.cfg.Original()["include.query"]), "true") {
+		review.add(connect.Problem{Property: "include.query", Message: "the statement in source.query has the clear " +
+			"values of hidden columns; to accept that, set " + columnRulesProperty + "=false"})
+	}
 	s.review = review
 	defer func() { s.review = nil }()
 	if err := describe(); err != nil {
