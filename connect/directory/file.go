@@ -291,7 +291,7 @@ func (f *file) emitAll(ctx context.Context, stored offset) error {
 func (f *file) emit(ctx context.Context, e fileformat.Entry, record *connect.SourceRecord) error {
 	before := f.at
 	f.at.add(e)
-	record.Headers = f.headers(f, e)
+	record.Headers = append(f.headers(f, e), record.Headers...)
 	record.Position = connect.Position{Partition: f.partition, Offset: f.at}
 	var rejected error
 	record.Rejected = func(err error) {

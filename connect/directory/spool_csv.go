@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/fileformat"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -88,8 +89,9 @@ func (r *spoolRows) Next() (fileformat.Entry, error) {
 		}
 	}
 	e := fileformat.Entry{Number: int64(r.line - r.before), Line: first, Parts: r.row.cells}
-	if r.row.escaped && r.row.keptEscape {
-		e.Bad = errors.New("ambiguous backslashes: some escape a character, and others do not; " +
+	misfit := len(r.row.cells) < len(r.fields) || r.hasCellsBeyond(r.columns)
+	if r.dialect.keepsEscape && r.row.escaped && (r.row.keptEscape || r.row.doubled || misfit) {
+		e.Bad = errors.New("ambiguous backslashes: they may be escapes or text; " +
 			"set csv.escape.char=0 to keep them all, or csv.escape.char=92 to drop them")
 	}
 	return e, err
@@ -192,13 +194,13 @@ func (r *spoolRows) Record(out *connect.Record) (err error) {
 	}
 	out.Timestamp = r.fileTime
 	if r.stamp >= 0 {
-		out.Timestamp, _ = value.Values[r.stamp].(time.Time) // the field is required
+		out.Timestamp, _ = exactvalue.StandIn(value.Values[r.stamp]).(time.Time) // the field is required
 	}
 	out.KeySchema = r.key
 	out.Key = key
 	out.ValueSchema = r.value
 	out.Value = value
-	return nil
+	return fileformat.DetachTimes(out, value)
 }
 
 // hasCellsBeyond reports whether the row has text after its first n cells. A trailing separator is none.

@@ -46,6 +46,7 @@ type row struct {
 
 	// If a row has a backslash both as an escape and as text, as in "\\host\share", one of the readings is wrong.
 	escaped, keptEscape bool
+	doubled             bool // a quote is doubled, as in RFC 4180, where a backslash is text
 
 	cell      []byte
 	open      bool // inside quotes
@@ -69,10 +70,11 @@ func (d dialect) scan(r *row, line []rune) (complete bool) {
 		quoted := r.open && !d.ignoreQuotes
 		escapes := i+1 < len(line) && (quoted || r.inText && !d.rfc) &&
 			(line[i+1] == d.quote || c == d.escape && line[i+1] == d.escape)
-		switch {
-		case (c == d.escape || c == d.quote) && escapes:
+		switch isEscape := c == d.escape && (!d.keepsEscape || !r.doubled); {
+		case (isEscape || c == d.quote) && escapes:
 			i++
-			r.escaped = r.escaped || c == d.escape
+			r.escaped = r.escaped || isEscape
+			r.doubled = r.doubled || !isEscape
 			r.cell = utf8.AppendRune(r.cell, line[i])
 			r.inText = r.inText != (c == d.quote)
 		case c == d.escape && !d.keepsEscape:

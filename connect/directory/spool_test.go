@@ -46,10 +46,11 @@ func TestSpoolDialect(t *testing.T) {
 
 func TestSpoolCSVKeepsBackslashes(t *testing.T) {
 	for row, want := range map[string]string{
-		`C:\temp\new`:    `{}={"column01":"C:\\temp\\new"}`,
-		`"say \"hi\""`:   `{}={"column01":"say \"hi\""}`,
-		`"\\host\share"`: "line 1: ambiguous backslashes",
-		`\\host\share`:   `{}={"column01":"\\\\host\\share"}`,
+		`C:\temp\new`:     `{}={"column01":"C:\\temp\\new"}`,
+		`"{""a"":""\""}"`: `{}={"column01":"{\"a\":\"\\\"}"}`,
+		`"say \"hi\""`:    `{}={"column01":"say \"hi\""}`,
+		`"\\host\share"`:  "line 1: ambiguous backslashes",
+		`\\host\share`:    `{}={"column01":"\\\\host\\share"}`,
 	} {
 		r := newRig(t, spoolCSV, "schema.generation.enabled", "true")
 		r.write("a.csv", row+"\n")
@@ -146,4 +147,17 @@ func TestSpoolRecordsAndHeaders(t *testing.T) {
 			" file.parent.dir.name=in file.length=8 file.offset="+
 			c.offset+" file.last.modified=1000 file.relative.path=a.b.txt]")
 	}
+}
+
+func TestTimesKeepTheirDigits(t *testing.T) {
+	r := newRig(t, own, "csv.column.types", "at:timestamp,day:date")
+	r.write("a.csv", "at,day\n1970-01-01T01:00:00.123456+01:00,1970-01-02\n,1970-01-02 13:00\n")
+	r.contains(r.run(), `{"at":123,"day":1} error: a.csv, line 3: column "day": the date`)
+	r.contains(r.records[0].Headers, `{"path":["value","at"],"text":"1970-01-01 00:00:00.123456"}`)
+
+	r = newRig(t, own, "csv.column.types", "at:timestamp", "key.fields", "at")
+	r.write("a.csv", "at,n\n1970-01-01T00:00:00.123456,1\n")
+	r.contains(r.run(), "a time in the key has digits beyond milliseconds")
+	r.config["ottla.truncate.times"] = "true"
+	r.equal(r.run(), `123={"at":123,"n":"1"}`)
 }

@@ -22,7 +22,8 @@ func TestAFileThatIsOpenForWritingIsNeitherCutNorDeleted(t *testing.T) {
 		reader, err := os.Open(upload.Name())
 		r.check(err)
 		_, isKnown := hasWriter(reader)
-		if r.check(reader.Close()); !isKnown {
+		r.check(reader.Close())
+		if !isKnown {
 			t.Skip("the file system does not tell whether a file is open")
 		}
 		_, err = upload.WriteString("id,amount\n" + c.start)

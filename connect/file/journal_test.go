@@ -33,6 +33,10 @@ func TestSinkWritesEachRecordOnce(t *testing.T) {
 	cutAt := func(size int) func(*sink) error {
 		return func(s *sink) error { return os.Truncate(s.name, int64(size)) }
 	}
+	stop := func(s *sink) error {
+		s.OffsetsCommitted()
+		return nil
+	}
 	for name, c := range map[string]struct {
 		then  func(*sink) error
 		epoch int32
@@ -43,7 +47,7 @@ func TestSinkWritesEachRecordOnce(t *testing.T) {
 		"a crash before a write":    {then: cutAt(len("one\n")), want: written},
 		"an emptied file":           {then: cutAt(0), want: written},
 		"a truncated log":           {then: cutAt(len(written)), epoch: 1, want: written + written},
-		"a reset after a stop":      {then: func(s *sink) error { s.OffsetsCommitted(); return nil }, want: written + written},
+		"a reset after a stop":      {then: stop, want: written + written},
 		"another program's line": {
 			then: func(s *sink) error { return os.WriteFile(s.name, []byte(written+"other"), 0o600) },
 			want: written + "other\n",

@@ -113,7 +113,8 @@ func (s *source) checkUnread() error {
 		since = max(since, files[0].ModTime().UnixNano())
 	}
 	changed := since != s.since
-	if s.since = since; changed && s.current.info.Size() == 0 { // otherwise the first line brings a position
+	s.since = since
+	if changed && s.current.info.Size() == 0 { // otherwise the first line brings a position
 		s.task.Advance(s.position())
 	}
 	return nil

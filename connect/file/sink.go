@@ -103,7 +103,8 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) (err erro
 		}
 	}
 	if !s.regular() {
-		if file := s.file; s.name != "" { // a full pipe must not block a stop
+		file := s.file
+		if s.name != "" { // a full pipe must not block a stop
 			defer context.AfterFunc(ctx, func() { _ = file.SetWriteDeadline(time.Now()) })()
 		}
 		return s.append(ctx, records, nil)

@@ -49,12 +49,14 @@ func (t *tail) close() {
 func (t *tail) readMore() (n int, err error) {
 	held := len(t.pending)
 	t.pending = slices.Grow(t.pending, readSize)
-	if space := t.pending[held : held+readSize]; t.unzipped != nil {
+	space := t.pending[held : held+readSize]
+	if t.unzipped != nil {
 		n, err = io.ReadAtLeast(t.unzipped, space, 1)
 	} else {
 		n, err = t.file.ReadAt(space, t.Position+int64(held))
 	}
-	if t.pending = t.pending[:held+n]; n > 0 {
+	t.pending = t.pending[:held+n]
+	if n > 0 {
 		t.lastRead = time.Now()
 	}
 	if errors.Is(err, io.EOF) {

@@ -28,6 +28,9 @@ type converter struct {
 	writers    cache.Cache[writerKey, *writer]
 	ids        cache.Cache[[2]string, registered] // by subject and text, for equal schemas at different addresses
 	decoders   cache.Cache[decoderKey, codec.Decoder]
+
+	exact    *codec.ExactValues // nil until ReturnExactValues
+	hasExact bool               // of the last decoded value
 }
 
 // A decoderKey has what gives the subject too, because each context of a registry has its own IDs.
@@ -281,6 +284,7 @@ func splitID(target connect.Target, data []byte) (id, rest []byte, err error) {
 }
 
 func (c *converter) Decode(ctx context.Context, target connect.Target, data []byte) (*connect.Schema, any, error) {
+	c.hasExact = false
 	if data == nil {
 		return nil, nil, nil
 	}
@@ -296,7 +300,17 @@ func (c *converter) Decode(ctx context.Context, target connect.Target, data []by
 			return nil, nil, err
 		}
 	}
-	return decode(rest)
+	schema, value, err := decode(rest)
+	value, c.hasExact = c.exact.Take(value)
+	return schema, value, err
+}
+
+// ReturnExactValues lets Decode return an exactvalue.Value in a field whose schema cannot hold the message's value.
+// The worker calls it before the first record. The result reports whether the last call of Decode has done so.
+func (c *converter) ReturnExactValues() func() bool {
+	c.exact = &codec.ExactValues{}
+	c.codec = c.codec.WithExactValues(c.exact)
+	return func() bool { return c.hasExact }
 }
 
 func (c *converter) newDecoder(ctx context.Context, key decoderKey) (decode codec.Decoder, err error) {

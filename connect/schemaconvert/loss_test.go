@@ -2,12 +2,15 @@ package schemaconvert
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/exactvalue"
 )
 
 func TestAnUndeclaredPropertyIsAnError(t *testing.T) {
@@ -47,6 +50,58 @@ func TestProtobufWritesNoNullAsZero(t *testing.T) {
 		c := r.converter(Protobuf(), setting)
 		if _, got := r.decode(c, r.encode(c, strings.ReplaceAll(setting, "=", "-"), value)); got != want {
 			t.Errorf("%s: got %s, want %s", setting, got, want)
+		}
+	}
+}
+
+func TestASinkGetsTheValuesThatTheSchemaCannotHold(t *testing.T) {
+	r := start(t)
+	const (
+		numbers = `{"type":"object","properties":{"n":{"type":"number"},"list":{"type":"array","items":{"type":"number"}}}}`
+		times   = `syntax="proto3"; import "google/protobuf/timestamp.proto"; message R {google.protobuf.Timestamp at=1;}`
+	)
+	asJSON := r.register("numbers", sr.TypeJSON, numbers)
+	asProtobuf := r.register("times", sr.TypeProtobuf, times)
+	for _, c := range []struct {
+		plugin        connect.Plugin[connect.Converter]
+		prefix        []byte
+		data, headers string
+	}{
+		{JSONSchema(), asJSON, `{"n":0.30000000000000004}`, ""},
+		{JSONSchema(), asJSON, `{"n":9007199254740993}`, `"text":"9007199254740993"}`},
+		{JSONSchema(), asJSON, `{"n":0.10000000000000001}`, `"text":"0.10000000000000001","equivalent":true}`},
+		{
+			JSONSchema(), asJSON, `{"n":1.123456789012345678,"list":[1.123456789012345678]}`,
+			`[{"path":["value","n"],"text":"1.123456789012345678"}]`,
+		},
+		{Protobuf(), asProtobuf, "\x00\x0a\x02\x08\x01", ""},
+		{Protobuf(), asProtobuf, "\x00\x0a\x04\x08\x01\x10\x07", `"text":"1970-01-01 00:00:01.000000007"`},
+	} {
+		decoder := r.converter(c.plugin).(*converter)
+		hasExact := decoder.ReturnExactValues()
+		schema, value, err := decoder.Decode(t.Context(), connect.Target{}, append(slices.Clone(c.prefix), c.data...))
+		record := connect.Record{Value: value}
+		if hasExact() {
+			exactvalue.Detach(&record)
+		}
+		_, plainErr := convert.AppendJSON(nil, schema, record.Value)
+		got := fmt.Sprint(record.Headers)
+		if err != nil || plainErr != nil || hasExact() != (c.headers != "") || !strings.Contains(got, c.headers) {
+			t.Errorf("%q: got the headers %s (%v, %v)", c.data, got, err, plainErr)
+		}
+	}
+}
+
+func TestAvroDropsNoFieldThatTheLatestSchemaLacks(t *testing.T) {
+	r := start(t)
+	r.register("t-value", sr.TypeAvro, `{"type":"record","name":"R","fields":[{"name":"a","type":"int"}]}`)
+	value := record("R", "a", of(connect.TypeInt32), int32(1), "b", of(connect.TypeInt32), int32(2))
+	for unknown, fails := range map[string]bool{"reject": true, "ignore": false} {
+		c := r.converter(Avro(), "auto.register.schemas=false", "use.latest.version=true",
+			"ottla.unknown.fields="+unknown)
+		_, err := c.Encode(t.Context(), connect.Target{Topic: "t"}, value.Schema, value)
+		if (err != nil) != fails || fails && !strings.Contains(err.Error(), "has no field b") {
+			t.Errorf("%s: got the error %v", unknown, err)
 		}
 	}
 }

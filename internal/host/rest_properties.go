@@ -66,7 +66,8 @@ func restConfig(props Properties) (restproxy.Config, error) {
 	case "numbers":
 		cfg.DecimalStrings = restproxy.DecimalNumbers
 	default:
-		errs = append(errs, fmt.Errorf("invalid ottla.rest.decimal.strings %q: expected auto, bytes or numbers", meaning))
+		errs = append(errs,
+			fmt.Errorf("invalid ottla.rest.decimal.strings %q: expected auto, bytes or numbers", meaning))
 	}
 	return cfg, errors.Join(errs...)
 }

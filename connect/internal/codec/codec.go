@@ -38,6 +38,7 @@ type options struct {
 	scrub, keepNulls, noLeadingUnderscore bool
 	// fillAbsent gives a property that a JSON object lacks its default, despite keepNulls.
 	fillAbsent bool
+	exact      *ExactValues // may be nil
 }
 
 func optionsOf(c connect.Config) options {

@@ -21,7 +21,10 @@ type jsonCodec struct {
 	rejectsUnknown          bool // as in treeCodec, but not for the defaults in a schema
 }
 
-func (c jsonCodec) trees() treeCodec { return treeCodec{options: c.options, numeric: c.numeric} }
+func (c jsonCodec) trees() treeCodec {
+	c.exact = nil // the default in a schema must be a plain value
+	return treeCodec{options: c.options, numeric: c.numeric}
+}
 
 func (c jsonCodec) describe(s *connect.Schema) (text, name string, err error) {
 	tree, err := c.schema(s, -1)
@@ -144,6 +147,7 @@ func (c jsonCodec) decoder(source format.Schema) (decoder, error) {
 		trees := c.trees()
 		trees.values = new(allowanceFor(data))
 		trees.rejectsUnknown = c.rejectsUnknown
+		trees.exact = c.exact
 		v, err := trees.value(s, tree)
 		return s, v, err
 	}, err

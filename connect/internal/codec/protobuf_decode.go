@@ -76,25 +76,26 @@ func numbered(v pr.Value, n pr.FieldNumber) any {
 	return nil
 }
 
-func logicalFromProto(name pr.FullName, params map[string]string) (*connect.Schema, protoValueReader) {
+func (c protoCodec) logicalFromProto(name pr.FullName, params map[string]string) (*connect.Schema, protoValueReader) {
 	part := func(v pr.Value, n pr.FieldNumber) int {
 		i, _ := numbered(v, n).(int32)
 		return int(i)
 	}
 	switch name {
 	case "google.protobuf.Timestamp":
-		return connect.TimestampSchema(), func(v pr.Value) (any, error) {
+		s := connect.TimestampSchema()
+		return s, func(v pr.Value) (any, error) {
 			seconds, _ := numbered(v, 1).(int64)
-			return time.Unix(seconds, int64(part(v, 2))).Truncate(time.Millisecond).UTC(), nil
+			return c.exact.time(s, time.Unix(seconds, int64(part(v, 2)))), nil
 		}
 	case "google.type.Date":
 		return connect.DateSchema(), func(v pr.Value) (any, error) {
 			return time.Date(part(v, 1), time.Month(part(v, 2)), part(v, 3), 0, 0, 0, 0, time.UTC), nil
 		}
 	case "google.type.TimeOfDay":
-		return connect.TimeSchema(), func(v pr.Value) (any, error) {
-			return time.Date(1970, 1, 1, part(v, 1), part(v, 2), part(v, 3), part(v, 4), time.UTC).
-				Truncate(time.Millisecond), nil
+		s := connect.TimeSchema()
+		return s, func(v pr.Value) (any, error) {
+			return c.exact.time(s, time.Date(1970, 1, 1, part(v, 1), part(v, 2), part(v, 3), part(v, 4), time.UTC)), nil
 		}
 	case "confluent.type.Decimal":
 		scale, err := strconv.Atoi(params["scale"])
@@ -117,7 +118,7 @@ func logicalFromProto(name pr.FullName, params map[string]string) (*connect.Sche
 func (r *protoReader) message(
 	m pr.MessageDescriptor, params map[string]string, unwrap bool,
 ) (*connect.Schema, protoValueReader, error) {
-	if s, read := logicalFromProto(m.FullName(), params); s != nil {
+	if s, read := r.logicalFromProto(m.FullName(), params); s != nil {
 		return s, read, nil
 	}
 	if unwrap && isWrapper(m) && !m.Fields().Get(0).IsList() {

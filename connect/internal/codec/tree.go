@@ -168,7 +168,11 @@ func (c treeCodec) value(s *connect.Schema, tree any) (any, error) {
 			return t, nil
 		}
 	case json.Number:
-		return numberValue(s, string(t))
+		v, err := numberValue(s, string(t))
+		if f, isFloat := v.(float64); isFloat && err == nil {
+			return c.exact.float(f, string(t)), nil
+		}
+		return v, err
 	case string:
 		return c.stringValue(s, t)
 	case []any:

@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/internal/text/java"
 )
 
@@ -132,20 +133,38 @@ func (t Times) Parse(s *connect.Schema, text string) (any, error) {
 		return nil, fmt.Errorf("%.40q is not a valid %s (see parser.timestamp.date.formats)",
 			text, strings.ToLower(s.Name[strings.LastIndexByte(s.Name, '.')+1:]))
 	}
-	hour, minute, second := at.Clock()
-	hasClock := s.Name == connect.DateName && hour+minute+second+at.Nanosecond() > 0
-	if !t.truncate && (hasClock || at.Nanosecond()%int(time.Millisecond) != 0) {
-		return nil, fmt.Errorf("%.40q is more precise than its type; read it as a string, or set %s=true",
+	if t.truncate {
+		at = at.Truncate(time.Millisecond)
+	}
+	switch hour, minute, second := at.Clock(); {
+	case s.Name == connect.TimeName:
+		return exactvalue.Time(s, time.Date(1970, 1, 1, hour, minute, second, at.Nanosecond(), time.UTC)), nil
+	case s.Name != connect.DateName:
+		return exactvalue.Time(s, at), nil
+	case !t.truncate && hour+minute+second+at.Nanosecond() > 0:
+		return nil, fmt.Errorf("the date %.40q has a time of day; read it as a timestamp, or set %s=true",
 			text, truncateProperty)
 	}
-	at = at.Truncate(time.Millisecond)
-	switch s.Name {
-	case connect.DateName:
-		return time.Date(at.Year(), at.Month(), at.Day(), 0, 0, 0, 0, time.UTC), nil
-	case connect.TimeName:
-		return time.Date(1970, 1, 1, at.Hour(), at.Minute(), at.Second(), at.Nanosecond(), time.UTC), nil
+	return time.Date(at.Year(), at.Month(), at.Day(), 0, 0, 0, 0, time.UTC), nil
+}
+
+// DetachTimes moves the exact values that Times.Parse has returned for a row into the record's header. A key cannot
+// have one, because two keys with the same stand-in would replace each other.
+func DetachTimes(r *connect.Record, row *connect.Struct) error {
+	isExact := func(v any) bool {
+		_, is := v.(exactvalue.Value)
+		return is
 	}
-	return at.UTC(), nil
+	if !slices.ContainsFunc(row.Values, isExact) {
+		return nil
+	}
+	key, isStruct := r.Key.(*connect.Struct)
+	if isExact(r.Key) || isStruct && slices.ContainsFunc(key.Values, isExact) {
+		return fmt.Errorf("a time in the key has digits beyond milliseconds; read it as a string, or set %s=true",
+			truncateProperty)
+	}
+	exactvalue.Detach(r)
+	return nil
 }
 
 func (t Times) instant(s *connect.Schema, text string) (time.Time, bool) {

@@ -69,7 +69,8 @@ func TimeDef(formats, doc string) connect.ConfigDef {
 			Doc:     "The time zone of timestamps that name none, such as `Europe/Paris`.",
 		},
 		configdef.Flag(truncateProperty, "false",
-			"Whether a time loses its digits beyond milliseconds, and a date its time of day. Otherwise they are an error."),
+			"Whether a time loses its digits beyond milliseconds, and a date its time of day. Otherwise the time has an "+
+				"[exact value](../capture-reference.md#exact-values), and the date is an error."),
 	}
 }
 

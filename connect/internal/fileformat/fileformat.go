@@ -61,6 +61,7 @@ type Entry struct {
 type Reader interface {
 	// Next returns the next entry, io.EOF, or an error after which the file cannot be read further.
 	Next() (Entry, error)
-	// Record sets the key and value from the last entry, or reports why that entry is bad.
+	// Record sets the key and value from the last entry, or reports why that entry is bad. It may add the header of
+	// exact values.
 	Record(r *connect.Record) error
 }

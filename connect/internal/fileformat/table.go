@@ -208,7 +208,7 @@ func (t *table) Record(r *connect.Record) error {
 		r.KeySchema = t.key
 		r.Key = key
 	}
-	return nil
+	return DetachTimes(r, value)
 }
 
 // mismatch explains a cell of the current row that is not the number or boolean that was declared.

@@ -70,7 +70,8 @@ func checkDictionaries(in io.ReaderAt, group *format.RowGroup, omitsHeader bool)
 			continue
 		}
 		sum := crc32.NewIEEE()
-		if _, err := io.Copy(sum, io.NewSectionReader(in, start+headerSize, int64(header.CompressedPageSize))); err != nil {
+		page := io.NewSectionReader(in, start+headerSize, int64(header.CompressedPageSize))
+		if _, err := io.Copy(sum, page); err != nil {
 			return err
 		}
 		if sum.Sum32() != uint32(header.CRC) {

@@ -44,7 +44,7 @@ type Column struct {
 	lenient  bool   // a cell that does not match the type is passed on for the schema to validate
 	unseen   bool   // the rows read for type inference had no value in this column
 
-	mark            rune // as TableOptions.DecimalMark, which it is unless a comma has been detected
+	mark            rune // as TableOptions.DecimalMark, which it is unless the cells have shown one
 	pointsAmbiguous bool // the input may have decimal commas, so that 1.200 may mean 1200
 }
 

@@ -1,6 +1,7 @@
 package textfile
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -40,12 +41,14 @@ func isUnitSign(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.S
 // columnMarks is what the cells of a column show about its decimal mark.
 type columnMarks struct {
 	fitsComma          bool   // all cells are numbers if the mark is a comma
+	fitsPoint          bool   // the same for a point
+	hasBoth            bool   // a cell is like 1,234.5
 	hasComma, hasPoint bool   // a cell is a number only with this mark
 	ambiguous          rawRow // the first cell that is another number with each mark
 }
 
 func (t *Table) marksOf(c *Column) columnMarks {
-	m := columnMarks{fitsComma: true}
+	m := columnMarks{fitsPoint: true}
 	isCode := false // such as an IP address or a telephone number
 	for _, r := range t.queue {
 		cell := strings.TrimSpace(r.cells[c.cell])
@@ -60,38 +63,43 @@ func (t *Table) marksOf(c *Column) columnMarks {
 			return columnMarks{}
 		case !fitsComma:
 			m.hasPoint = true
+			m.hasBoth = m.hasBoth || strings.Contains(cell, ",") && strings.Contains(cell, ".")
 		case !fitsPoint:
+			m.fitsPoint = false
 			m.hasComma = m.hasComma || strings.Contains(cell, ",")
 			isCode = isCode || strings.Count(cell, ".") > 2
-		case withComma != withPoint && m.ambiguous.line == 0:
-			m.ambiguous = rawRow{r.line, cell}
-		default:
-			isCode = isCode || !isJSONNumber(cell) && !strings.ContainsAny(cell, ".,")
+		case withComma != withPoint:
+			m.ambiguous = cmp.Or(m.ambiguous, rawRow{r.line, cell})
+		default: // a spreadsheet groups digits with a no-break space, and a person with a plain one
+			isCode = isCode || strings.Contains(cell, " ")
 		}
 	}
 	m.fitsComma = !m.hasPoint && (m.hasComma || !isCode)
 	return m
 }
 
-// detectDecimalMark gives the columns of numbers a decimal comma if the cells prove it, and rejects a number that they
-// leave ambiguous. Spreadsheets write decimal commas with another separator, usually a semicolon.
+// detectDecimalMark gives the columns of numbers the mark that the cells prove, and rejects a number that they leave
+// ambiguous. Spreadsheets write decimal commas with another separator than the comma, usually a semicolon.
 func (t *Table) detectDecimalMark() error {
-	if t.opts.DecimalMark != 0 || t.sep == "," {
+	if t.opts.DecimalMark != 0 {
 		return nil
 	}
 	marks := make([]columnMarks, len(t.columns))
-	var commas, points bool
+	var commas, points, groupingCommas bool
 	for i := range t.columns {
 		if c := &t.columns[i]; !c.declared || c.Type == Number {
 			marks[i] = t.marksOf(c)
 			commas = commas || marks[i].fitsComma && marks[i].hasComma
 			points = points || marks[i].hasPoint
+			groupingCommas = groupingCommas || marks[i].hasBoth
 		}
 	}
 	for i, m := range marks {
 		c := &t.columns[i]
 		switch {
-		case !m.fitsComma:
+		case m.fitsPoint && (m.hasBoth || groupingCommas && !commas && m.ambiguous.line > 0):
+			c.mark = '.'
+		case !m.fitsComma || t.sep == ",":
 		case m.hasComma || commas && !points:
 			c.mark = ','
 		case points && !commas, !commas && (c.declared || t.sep != ";"):
@@ -124,7 +132,8 @@ func (t *Table) checkPoints() {
 		c.pointsAmbiguous = true
 		if at := firstRowWith(isPointGrouped); at >= 0 {
 			c.Type = Text
-			t.opts.Warn(ambiguousPoint(t.queue[at].line, c.Name, t.queue[at].cells[c.cell], "reading the column as text"))
+			r := t.queue[at]
+			t.opts.Warn(ambiguousPoint(r.line, c.Name, r.cells[c.cell], "reading the column as text"))
 		}
 	}
 }

@@ -49,7 +49,7 @@ type TableOptions struct {
 	// Nulls lists the cell values that mean null in every column, such as NULL or n/a.
 	Nulls []string
 	// DecimalMark is '.' or ',' to accept numbers with that decimal mark and optional thousands
-	// separators. 0 accepts JSON's numbers, and decimal commas if the cells prove them.
+	// separators. 0 accepts JSON's numbers, and other notations if the cells prove their mark.
 	DecimalMark rune
 	// KeepSpaces keeps the spaces around unquoted cells, and TrimSpaces removes them. If neither is
 	// set, the spaces are kept, as in RFC 4180, unless the header has a space next to every
@@ -166,7 +166,8 @@ func (t *Table) enqueue(rows []row) (err error) {
 	if last := len(rows) - 1; last > 0 && errors.Is(t.err, io.EOF) && t.dropTotal(rows[last], rows[:last], true) {
 		rows = rows[:last]
 	}
-	if t.queue, err = t.check(rows); t.err == nil {
+	t.queue, err = t.check(rows)
+	if t.err == nil {
 		t.sample = t.queue
 	}
 	return err

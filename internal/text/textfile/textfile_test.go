@@ -264,6 +264,8 @@ func TestTables(t *testing.T) {
 		{opts{}, "x;y\n0.5;1.200\n", `{"x":0.5,"y":1.200}`, ""},
 		{opts{Types: types{"y": textfile.Number}}, "x;y\na;1.200\n", `{"x":"a","y":1.200}`, ""},
 		{opts{Types: types{"y": textfile.Number}}, "x;y\na;12,50\n", `{"x":"a","y":12.50}`, ""},
+		{opts{}, "x;y\n12,5;1\u00a0200\n", `{"x":12.5,"y":1200}`, ""},
+		{opts{}, "x,y\n\"1,234.5\",\"1,200\"\n", `{"x":1234.5,"y":1200}`, ""},
 		// Cases with a row of totals.
 		{opts{}, "id,n\n1,2\n2,3\n\nTotal,9\n", `{"id":1,"n":2}|{"id":2,"n":3}`, "line 5 has the totals"},
 		{opts{}, "a;n\nx;2,5\ny;3\nSumme:;5,5\n", `{"a":"x","n":2.5}|{"a":"y","n":3}`, "line 4 has the totals"},

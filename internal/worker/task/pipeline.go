@@ -38,6 +38,7 @@ type pipeline struct {
 
 	// takesTruncations is that of a running sink. It is nil in a verification, which needs every truncate event.
 	takesTruncations func(topic string) (bool, error)
+	hasExact         func() bool // whether the value that was decoded last has exact values; may be nil
 
 	normalizer connect.Normalizer
 	rawHeaders []connect.RawHeader // reused by decode
@@ -66,6 +67,9 @@ func newPipeline(cfg Config) (_ *pipeline, err error) {
 	p.value = open(s.Value, cfg.Env, &err)
 	p.header = open(s.Header, cfg.Env, &err)
 	p.choosePlain()
+	if c, ok := p.value.(interface{ ReturnExactValues() func() bool }); ok && s.IsSink() {
+		p.hasExact = c.ReturnExactValues()
+	}
 	for _, st := range s.Steps {
 		p.steps = append(p.steps, step{st, open(st.Transform, cfg.Env, &err), open(st.Predicate, cfg.Env, &err)})
 	}
@@ -237,6 +241,9 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 		if err != nil {
 			return false, p.converterError(connect.RoleHeader, err)
 		}
+	}
+	if err := p.detachDecoded(r); err != nil {
+		return false, p.converterError(connect.RoleValue, err)
 	}
 	return p.transform(r, &out.Origin)
 }

@@ -26,3 +26,16 @@ func (p *pipeline) encodeExact(header any) []byte {
 	}
 	return exactvalue.Bytes(header)
 }
+
+// detachDecoded moves the exact values that the value's converter has returned into the header, beside those that the
+// record has had in Kafka.
+func (p *pipeline) detachDecoded(r *connect.Record) error {
+	if p.hasExact == nil || !p.hasExact() {
+		return nil
+	}
+	if err := exactvalue.Attach(r); err != nil {
+		return err
+	}
+	exactvalue.Detach(r)
+	return nil
+}
