@@ -20,6 +20,9 @@ import (
 // that they reach in a journal beside the file. The next task completes that write, and leaves out the records up to
 // those offsets. The file itself is never shortened, because other programs may read it or append to it.
 //
+// The journal is not synced, which would double the wait for the disk. After a power failure it may be older than the
+// file, and the later lines are then repeated.
+//
 // The tasks of a connector share the journal, and lock it for each Put. docs/formats/connect.md has its format.
 
 // journalPrefix is the size of the checksum and the length before a journal's content.
@@ -33,6 +36,8 @@ type journal struct {
 	warned     bool
 	knownEnd   int64 // the size of the sink's file after this task's last write; -1 before the first
 	partitions map[partitionKey]*written
+	lastKey    partitionKey // of the latest record; saves a lookup
+	last       *written
 	buf        []byte
 }
 
@@ -91,7 +96,7 @@ func (j *journal) begin(out *os.File) error {
 
 func (j *journal) end() {
 	if j.file != nil {
-		_ = j.file.Close() // sync has reported any error
+		_ = j.file.Close() // record has reported any error
 		j.file = nil
 	}
 }
@@ -133,6 +138,7 @@ func (j *journal) repair(out *os.File) error {
 }
 
 func (j *journal) adopt(partitions []*written) {
+	j.last = nil
 	for _, w := range partitions {
 		key := partitionKey{TopicPartition: connect.TopicPartition{Topic: w.Topic, Partition: w.Partition}}
 		copy(key.id[:], w.TopicID)
@@ -161,12 +167,17 @@ func (j *journal) read() (header journalHeader, lines []byte, ok bool) {
 // been created again.
 func (j *journal) admit(r *connect.SinkRecord) bool {
 	key := partitionKey{r.Origin.TopicPartition, r.Assignment.TopicID}
-	w := j.partitions[key]
-	if w == nil {
+	if j.last == nil || key != j.lastKey {
+		j.lastKey = key
+		j.last = j.partitions[key]
+	}
+	if j.last == nil {
 		id := key.id
-		w = &written{Topic: key.Topic, TopicID: id[:], Partition: key.Partition}
-		j.partitions[key] = w
-	} else if r.Origin.Offset <= w.Offset && r.LeaderEpoch <= w.Epoch && key.id != [16]byte{} {
+		j.last = &written{Topic: key.Topic, TopicID: id[:], Partition: key.Partition, Offset: -1}
+		j.partitions[key] = j.last
+	}
+	w := j.last
+	if r.Origin.Offset <= w.Offset && r.LeaderEpoch <= w.Epoch && key.id != [16]byte{} {
 		return false
 	}
 	w.Offset = r.Origin.Offset
@@ -200,16 +211,6 @@ func (j *journal) record(out *os.File, lines []byte) error {
 		return fmt.Errorf("cannot write the journal: %w", err)
 	}
 	return nil
-}
-
-// sync makes out and the journal durable. The two calls overlap, so that the journal adds no wait for the disk.
-func (j *journal) sync(out *os.File) error {
-	if j.file == nil {
-		return out.Sync()
-	}
-	done := make(chan error, 1)
-	go func() { done <- j.file.Sync() }()
-	return errors.Join(out.Sync(), <-done)
 }
 
 func (j *journal) remove() {

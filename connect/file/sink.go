@@ -116,7 +116,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) (err erro
 	if err := s.append(ctx, records, s.journal); err != nil {
 		return err
 	}
-	return s.journal.sync(s.file)
+	return s.file.Sync()
 }
 
 // append writes the lines of the records. With a journal, it leaves out the records that the file has already.
