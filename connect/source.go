@@ -57,6 +57,9 @@ type SourceRecord struct {
 	// NeedsHistory means that the record lacks values that only earlier records have. Before it is written, its topic
 	// is changed to keep all records instead of being compacted. If that is denied, it is an error of the record.
 	NeedsHistory bool
+	// TopicPartitions, if set, is how many partitions the topic of a record with a Partition should have. A missing
+	// topic is created with that many. If the topic lacks the record's partition, the task fails.
+	TopicPartitions int32
 }
 
 // PartitionsHeader is the header that each copy of a record for all partitions has, if there are several.

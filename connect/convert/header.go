@@ -14,6 +14,9 @@ const (
 	timestampLayout = dateLayout + "T" + timeLayout
 )
 
+// KeepTextProperty makes SimpleHeaderConverter read each header as a value that it writes with the same bytes.
+const KeepTextProperty = "ottla.keep.text"
+
 // SimpleHeader returns Kafka's SimpleHeaderConverter, the default for headers.
 func SimpleHeader() connect.Plugin[connect.Converter] {
 	return connect.Plugin[connect.Converter]{
@@ -22,8 +25,14 @@ func SimpleHeader() connect.Plugin[connect.Converter] {
 		// its date. Bytes that are not UTF-8 are kept, and an array or map of mixed types has no schema.
 		Doc: "The default converter of headers. It writes values as text, and infers their types when reading. " +
 			"Unlike Kafka's, it reads `007` as text, and rounds no number.",
-		Config: connect.ConfigDef{converterType()},
-		New:    func(connect.Env) (connect.Converter, error) { return newHeaderConverter(), nil },
+		Config: connect.ConfigDef{converterType(), {
+			Name: KeepTextProperty, Type: connect.PropertyBoolean, Default: "false",
+			Doc: "Read a header as a string if its inferred value would be written differently, such as `TRUE` or `1e3`. " +
+				"The S3 sink makes `true` the default.",
+		}},
+		New: func(env connect.Env) (connect.Converter, error) {
+			return &headerConverter{inference: newInference(), keepText: env.Config.Bool(KeepTextProperty)}, nil
+		},
 	}
 }
 
@@ -32,6 +41,7 @@ const maxRecentHeader = 256
 
 type headerConverter struct {
 	inference *inference
+	keepText  bool
 	// recent has the latest distinct headers, because all change events of a task repeat the same four.
 	recent [8]parsedHeader
 	oldest int
@@ -41,8 +51,6 @@ type parsedHeader struct {
 	text string
 	typed
 }
-
-func newHeaderConverter() *headerConverter { return &headerConverter{inference: newInference()} }
 
 func (*headerConverter) Encode(_ context.Context, _ connect.Target, _ *connect.Schema, value any) ([]byte, error) {
 	if value == nil {
@@ -71,6 +79,10 @@ func (c *headerConverter) Decode(_ context.Context, _ connect.Target, data []byt
 	}
 	text := string(data)
 	schema, value := c.inference.parse(text)
+	if _, isText := value.(string); c.keepText && !isText && (value == nil || string(AppendText(nil, value)) != text) {
+		schema = &c.inference.scalars[connect.TypeString]
+		value = text
+	}
 	if len(text) <= maxRecentHeader {
 		c.recent[c.oldest] = parsedHeader{text, typed{schema, value}}
 		c.oldest = (c.oldest + 1) % len(c.recent)

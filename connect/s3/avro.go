@@ -13,18 +13,25 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
+const avroMagic = "Obj\x01"
+
+func appendAvroBytes[T string | []byte](dst []byte, data T) []byte {
+	return append(binary.AppendVarint(dst, int64(len(data))), data...)
+}
+
 // writeAvro writes an object container file. Its sync marker is derived from the name, so that the
-// same records always make the same object.
-func writeAvro(w io.Writer, records io.Reader, schema, codec, name string) error {
+// same records always make the same object. metadata has further names and values for its header.
+func writeAvro(w io.Writer, records io.Reader, schema, codec, name string, metadata ...string) error {
 	compress, err := avroCompressor(codec)
 	if err != nil {
 		return err
 	}
 	sum := sha256.Sum256([]byte(name))
 	marker := sum[:16]
-	out := binary.AppendVarint([]byte("Obj\x01"), 2)
-	for _, text := range []string{"avro.schema", schema, "avro.codec", codec} {
-		out = append(binary.AppendVarint(out, int64(len(text))), text...)
+	metadata = append([]string{"avro.schema", schema, "avro.codec", codec}, metadata...)
+	out := binary.AppendVarint([]byte(avroMagic), int64(len(metadata)/2))
+	for _, text := range metadata {
+		out = appendAvroBytes(out, text)
 	}
 	if _, err := w.Write(append(append(out, 0), marker...)); err != nil {
 		return err

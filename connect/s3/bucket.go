@@ -221,8 +221,8 @@ func explain(err error) error {
 	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "ExpiredToken":
 		remedy = "; check the credentials"
 	case "AccessDenied":
-		remedy = "; the credentials need s3:PutObject, s3:GetObject, s3:AbortMultipartUpload and s3:ListBucket, " +
-			"and the permissions for any tags, ACL or KMS key"
+		remedy = "; the credentials need s3:GetObject and s3:ListBucket, for a sink also s3:PutObject and " +
+			"s3:AbortMultipartUpload, and the permissions for any tags, ACL or KMS key"
 	case "PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException":
 		remedy = "; set s3.region to " + cmp.Or(r.Region, "the bucket's region")
 	case "NotImplemented":

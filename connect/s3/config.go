@@ -214,7 +214,7 @@ func formatConfig() connect.ConfigDef {
 				"`avro.AvroFormat`, `parquet.ParquetFormat` and `bytearray.ByteArrayFormat`.",
 		},
 		configdef.Flag("store.kafka.keys", "false",
-			"Write the keys of each object's records to a second object. A record without a key is an error."),
+			"Write the keys of each object's records to a second object. A record without a key gets null."),
 		{
 			Name:    "keys.format.class",
 			Type:    connect.PropertyClass,
@@ -231,10 +231,18 @@ func formatConfig() connect.ConfigDef {
 			Doc:     "The format of headers.",
 		},
 		{
-			Name:    "behavior.on.null.values",
-			Default: "fail",
-			Values:  []string{"fail", "ignore", "write"},
-			Doc:     "Whether a tombstone fails the task, is skipped, or has its key and headers written. `write` needs `store.kafka.keys`.",
+			Name:    indexProperty,
+			Default: "auto",
+			Values:  []string{"auto", "always", "never"},
+			Doc: "Whether each object gets an index with the offsets and timestamps of its records. " +
+				"With `auto`, it does if keys or headers are stored, or if a record has exact values in a header.",
+		},
+		{
+			Name:   nullsProperty,
+			Values: []string{"fail", "ignore", "write"},
+			Doc: "Whether a tombstone fails the task, is skipped, or has its key and headers written. " +
+				"`write` needs `store.kafka.keys`, and is the default with it. " +
+				"Otherwise a tombstone among change events is skipped by default, and any other fails the task.",
 		},
 		configdef.Flag("report.null.values.to.dlq", "true",
 			"Send skipped tombstones to the dead-letter topic, if there is one."),
@@ -268,6 +276,12 @@ func formatConfig() connect.ConfigDef {
 			Default: "snappy",
 			Values:  []string{"none", "uncompressed", "snappy", "gzip", "brotli", "lz4", "zstd"},
 			Doc:     "The compression of Parquet objects. `lz4` is Parquet's `LZ4_RAW`; `lzo` is not supported.",
+		},
+		{
+			Name:    typesProperty,
+			Default: "logical",
+			Values:  []string{"logical", "avro"},
+			Doc:     "With `avro`, Debezium's dates and times are integers, and decimals have up to 64 digits, as in Confluent's files.",
 		},
 		{
 			Name:    "json.decimal.format",
@@ -332,6 +346,8 @@ func partitionerConfig() connect.ConfigDef {
 			Type: connect.PropertyList,
 			Doc:  "The fields of the value for `FieldPartitioner`, with dots between nested names.",
 		},
+		configdef.Flag(escapeProperty, "true",
+			"Write `/`, `\\`, `%`, `=`, `?` and control characters in the values of `FieldPartitioner` as `%XX`."),
 		{
 			Name:    "partition.duration.ms",
 			Type:    connect.PropertyLong,
@@ -363,7 +379,7 @@ func partitionerConfig() connect.ConfigDef {
 			Name:    "timestamp.field",
 			Default: "timestamp",
 			Doc: "The field for `RecordField`, with dots between nested names. " +
-				"It holds a timestamp, milliseconds since the epoch as a number or as text, " +
+				"It holds a timestamp or a date, also of Debezium, milliseconds since the epoch as a number or as text, " +
 				"or ISO 8601 text, which is in UTC if it has no offset.",
 		},
 		{

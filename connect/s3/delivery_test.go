@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/minio/minio-go/v7"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
@@ -131,10 +130,11 @@ func crashes(t *testing.T, store testbed.S3, seeds uint64) {
 		"path.format=mm/ss",
 	}
 	for name, c := range map[string]chaos{
-		"default": {zombies: true},
-		"field":   {zombies: true, settings: byField()},
-		"time":    {zombies: true, settings: byTime},
-		"wallclock": {
+		"default":   {zombies: true},
+		"field":     {zombies: true, settings: byField()},
+		"time":      {zombies: true, settings: byTime},
+		"wallclock": {settings: []string{byTime[0], "partition.duration.ms=300", "path.format=mm/ss.SSS"}},
+		"wallclock with zombies": {
 			zombies:  true,
 			repeats:  true,
 			settings: []string{byTime[0], "partition.duration.ms=300", "path.format=mm/ss.SSS"},
@@ -310,11 +310,24 @@ func conflicts(t *testing.T, store testbed.S3) {
 	r := newRig(t, store)
 	records := events(6, 1)
 	const second = "topics/t/partition=0/t+0+0000000003.json"
-	_, err := r.client.PutObject(t.Context(), r.bucket, second, strings.NewReader("old"), 3, "", "",
-		minio.PutObjectOptions{DisableContentSha256: true})
-	r.check(err)
+	r.store(second, "old")
+	_, err := r.put(r.open(), records)
+	r.wantError(err, second+" exists, and another program wrote it")
+	if got := r.objects()[second]; got != "old" {
+		t.Errorf("the older archive now has %q", got)
+	}
+	first := r.objects()["topics/t/partition=0/t+0+0000000000.json"]
+	r.store(second, `{"n":3,"g":0}`+"\n") // Confluent's connector has uploaded it, but not committed its offset
 	r.write(r.open(), records)
 	r.check(r.onceEach(6, false))
+
+	// Neither are the keys of an older archive replaced, nor its objects in a store that ignores conditions.
+	for name, store := range map[string]testbed.S3{".keys.json": store, ".json": startFake(t, true)} {
+		other := newRig(t, store)
+		other.store("topics/t/partition=0/t+0+0000000000"+name, first+"old")
+		_, err = other.put(other.open("store.kafka.keys=true", "keys.format.class=JsonFormat"), records)
+		other.wantError(err, "another program wrote it")
+	}
 
 	records[0].Timestamp = time.Unix(99, 0)
 	_, err = r.put(r.open(), records)

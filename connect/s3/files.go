@@ -24,8 +24,19 @@ const (
 
 // partition is the state of one Kafka partition.
 type partition struct {
-	last    int64 // the offset of the latest record
-	history history
+	last       int64 // the offset of the latest record
+	previous   int64 // the offset of the latest record that is in a file
+	history    history
+	partitions int32 // of the topic, for the index; 0 until the first file with one
+
+	// See skipTombstone.
+	latestValue any
+	undecided   *connect.Origin
+
+	// With Wallclock directories, earlier has the directories of existing objects by their first offset, and replayed
+	// the objects whose records are arriving again. See wallclock.go.
+	earlier  map[int64][]string
+	replayed map[location]replay
 
 	// Offsets are committed only where no file is open, because only there does every location's
 	// next record start an object. first is the offset of the first record since such a point.
@@ -56,14 +67,20 @@ type batch struct {
 	period   string    // of the latest record
 }
 
-// A file is the records for one name: an object each for their values, keys and headers. The first
+// A file is the records for one name: an object each for their values, keys, headers and index. The first
 // of these decides which records belong to the name.
 type file struct {
 	location location
 	name     string
 	stamp    stamp
 	existing *stamp // of an adopted file, whose first object is in the bucket already
+	foreign  bool   // another program has written an object with the first name
 	streams  []*stream
+
+	// The last stream is the index, which is uploaded only if indexed is set.
+	indexed    bool
+	settled    int64 // the records before this offset were all in the bucket when the file was opened
+	partitions int32
 }
 
 func (f *file) accepts(e *entry) bool {
@@ -93,7 +110,7 @@ func (s *sink) open(ctx context.Context, p *partition, e *entry, r *connect.Sink
 		if err := s.adopt(ctx, f); err != nil {
 			return nil, err
 		}
-		if f.existing == nil {
+		if f.existing == nil && !f.foreign {
 			if len(s.caughtUp) >= maxCaughtUp {
 				clear(s.caughtUp)
 			}
@@ -108,7 +125,15 @@ func (s *sink) open(ctx context.Context, p *partition, e *entry, r *connect.Sink
 	}
 	if f.existing != nil {
 		p.adoptEnd = min(p.adoptEnd, f.existing.last)
+	} else { // an adopted object may be older than the objects before it
+		f.settled = p.first
 	}
+	if counter, ok := s.task.(connect.PartitionCounter); ok && s.indexer.always && p.partitions == 0 {
+		// The source can do without the count, so a failure must not stop the task.
+		count, _ := counter.CountPartitions(ctx, r.Origin.Topic)
+		p.partitions = max(count, r.Origin.Partition+1)
+	}
+	f.partitions = p.partitions
 	p.files[e.location] = f
 	s.account(p, fileOverhead+2*len(f.name))
 	for _, part := range e.parts {
@@ -123,7 +148,7 @@ func (s *sink) open(ctx context.Context, p *partition, e *entry, r *connect.Sink
 // adopt checks which objects of a new file are in the bucket already.
 func (s *sink) adopt(ctx context.Context, f *file) error {
 	for i, st := range f.streams {
-		name := f.name + st.format.extension
+		name := st.format.objectName(f.name)
 		found, err := s.bucket.stat(ctx, name)
 		switch {
 		case err != nil:
@@ -131,15 +156,14 @@ func (s *sink) adopt(ctx context.Context, f *file) error {
 		case i > 0:
 			st.skip = found.stamp == *f.existing
 		case !found.stamped:
+			f.foreign = found.etag != ""
 			return nil
 		case found.stamp.first != f.stamp.first || found.stamp.timestamp != f.stamp.timestamp:
-			return fmt.Errorf("name conflict: the object %s holds other records (%v) than %v, "+
-				"because the topic was recreated or several topics have one name; "+
-				"move the existing objects, change topics.dir, or set enable.conditional.writes=false to overwrite them",
-				name, found.stamp, f.stamp.first)
+			return otherRecordsError(name, found.stamp, f.stamp)
 		default:
 			st.skip = true
 			f.existing = &found.stamp
+			f.indexed = hasPart(found.parts, indexPart) // a source waits for it
 			s.env.Log.Info("the object exists already; continuing after its last record",
 				"object", name, "last_offset", found.stamp.last)
 		}
@@ -151,6 +175,8 @@ func (s *sink) append(p *partition, f *file, e *entry, at connect.Origin) error 
 	p.count = p.count + 1
 	f.stamp.count = f.stamp.count + 1
 	f.stamp.last = at.Offset
+	f.indexed = f.indexed || e.needsIndex
+	p.previous = at.Offset
 	if f.existing != nil && (f.stamp.count > f.existing.count || !f.accepts(e)) {
 		return fmt.Errorf(
 			"name conflict: the object %s (%v) was written with other settings and does not match the records up to "+
@@ -236,8 +262,7 @@ func (s *sink) publish(ctx context.Context, p *partition, selected func(*file) b
 	return nil
 }
 
-// upload stores the objects of a file in order. The keys and headers need no condition: any task that
-// writes them has seen the same first object.
+// upload stores the objects of a file in order.
 func (s *sink) upload(ctx context.Context, p *partition, f *file) (err error) {
 	defer func() { // the worker recovers only the panics of the task's own goroutine
 		if r := recover(); r != nil {
@@ -245,19 +270,29 @@ func (s *sink) upload(ctx context.Context, p *partition, f *file) (err error) {
 		}
 	}()
 	for i, st := range f.streams {
-		if st.skip {
+		isIndex := st.format.class == indexClass
+		if st.skip || isIndex && !f.indexed {
 			continue
 		}
 		if err := ctx.Err(); err != nil {
 			return err
 		}
 		o := object{
-			name:      f.name + st.format.extension,
+			name:      st.format.objectName(f.name),
 			stamp:     f.stamp,
-			exclusive: i == 0 && s.bucket.conditional,
+			parts:     f.parts(),
+			exclusive: s.bucket.conditional,
+			companion: i > 0,
+			taken:     i == 0 && f.foreign,
 			size:      st.size,
 		}
-		o.write = func(w io.Writer) error { return st.format.write(w, p.spool.reader(st), st.layout, o.name) }
+		records := func() io.Reader { return p.spool.reader(st) }
+		o.write = func(w io.Writer) error {
+			if isIndex {
+				return writeIndex(w, records(), f)
+			}
+			return st.format.write(w, records, st.layout, o.name)
+		}
 		if f.existing != nil && *f.existing != f.stamp {
 			s.env.Log.Warn("records have left the topic since their values were stored, so this object has fewer",
 				"object", o.name, "records", f.stamp.count, "values", f.existing.count)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/klauspost/compress/gzip"
 
@@ -31,6 +32,7 @@ type fileFormat struct {
 	class     string
 	extension string
 	gzip      bool
+	indexed   bool // an index has the bytes of each header
 	separator []byte
 	json      convert.JSONEncoder
 	header    *connect.Schema
@@ -54,6 +56,7 @@ type layout struct {
 func newFormats(cfg connect.Config) (formats []*fileFormat, _ error) {
 	for role, part := range []string{connect.RoleValue: "", connect.RoleKey: "keys", connect.RoleHeader: "headers"} {
 		f := &fileFormat{cfg: cfg, role: connect.Role(role), class: simpleName(cfg.String("format.class"))}
+		f.indexed = cfg.String(indexProperty) != "never"
 		if part != "" {
 			if !cfg.Bool("store.kafka." + part) {
 				continue
@@ -74,9 +77,8 @@ func newFormats(cfg connect.Config) (formats []*fileFormat, _ error) {
 			f.json.NumericDecimals = cfg.String("json.decimal.format") == "NUMERIC"
 		default:
 			var err error
-			if f.separator, err = unescape(separator(cfg)); err != nil {
-				return nil, problem("format.bytearray.separator",
-					`invalid escape sequence: use \n, \r, \t, \\ or \u0000`)
+			if f.separator, err = parseSeparator(cfg); err != nil {
+				return nil, err
 			}
 			f.extension += cfg.String("format.bytearray.extension")
 		}
@@ -88,13 +90,18 @@ func newFormats(cfg connect.Config) (formats []*fileFormat, _ error) {
 	return formats, nil
 }
 
-// separator returns format.bytearray.separator with its white space, which Config removes.
-func separator(cfg connect.Config) string {
+// parseSeparator returns format.bytearray.separator with its white space, which Config removes.
+func parseSeparator(cfg connect.Config) ([]byte, error) {
 	const name = "format.bytearray.separator"
-	if text, ok := cfg.Original()[name]; ok {
-		return text
+	text, ok := cfg.Original()[name]
+	if !ok {
+		text = cfg.String(name)
 	}
-	return cfg.String(name)
+	separator, err := unescape(text)
+	if err != nil {
+		return nil, problem(name, `invalid escape sequence: use \n, \r, \t, \\ or \u0000`)
+	}
+	return separator, nil
 }
 
 func unescape(text string) (out []byte, _ error) {
@@ -112,16 +119,42 @@ func unescape(text string) (out []byte, _ error) {
 	return out, nil
 }
 
+// objectName returns the name of this format's object for a file.
+func (f *fileFormat) objectName(file string) string {
+	if f.class == indexClass {
+		return indexName(file)
+	}
+	return file + f.extension
+}
+
 func (f *fileFormat) isContainer() bool { return f.class == "AvroFormat" || f.class == "ParquetFormat" }
 
-// part returns the key or the headers of a record.
-func (f *fileFormat) part(r *connect.SinkRecord) (*connect.Schema, any, error) {
-	if f.role == connect.RoleKey {
-		if r.Key == nil {
-			return nil, nil, errors.New("the record has no key, which store.kafka.keys=true requires")
-		}
-		return r.KeySchema, r.Key, nil
+// encodeKey is encode for a key. A record without one still gets its entry, so that the keys stay in the order of the
+// values: null, or no bytes.
+func (f *fileFormat) encodeKey(r *connect.SinkRecord) (*layout, []byte, error) {
+	switch {
+	case r.Key != nil:
+		return f.encode(r.KeySchema, r.Key)
+	case f.isContainer() && r.KeySchema != nil && r.KeySchema.Optional:
+		return f.encode(r.KeySchema, nil)
+	case f.isContainer() && f.last != nil && f.last.schema.Optional:
+		return f.encode(f.last.schema, nil)
+	case f.isContainer():
+		return f.encode(&connect.Schema{Type: connect.TypeString, Optional: true}, nil)
 	}
+	l := f.last // whatever its schema, so that the file need not end
+	var err error
+	if l == nil {
+		l, err = f.layout(r.KeySchema)
+	}
+	if f.class == "JsonFormat" {
+		return l, []byte("null\n"), err
+	}
+	return l, f.separator, err
+}
+
+// encodeHeaders is encode for the headers of a record.
+func (f *fileFormat) encodeHeaders(r *connect.SinkRecord) (*layout, []byte, error) {
 	if f.headers == nil {
 		text := &connect.Schema{Type: connect.TypeString}
 		f.header = &connect.Schema{
@@ -141,14 +174,19 @@ func (f *fileFormat) part(r *connect.SinkRecord) (*connect.Schema, any, error) {
 	for i, h := range r.Headers {
 		header := &connect.Struct{Schema: f.header, Values: []any{h.Name, nil}}
 		list[i] = header
-		if h.Value != nil {
-			header.Values[1] = string(convert.AppendText(nil, h.Value))
+		if h.Value == nil {
+			continue
 		}
+		text := string(convert.AppendText(nil, h.Value))
+		if f.indexed { // readers of Avro and Parquet reject a whole file for a string that is not UTF-8
+			text = strings.ToValidUTF8(text, "\uFFFD")
+		}
+		header.Values[1] = text
 	}
 	if f.headers.Type == connect.TypeStruct {
-		return f.headers, &connect.Struct{Schema: f.headers, Values: []any{list}}, nil
+		return f.encode(f.headers, &connect.Struct{Schema: f.headers, Values: []any{list}})
 	}
-	return f.headers, list, nil
+	return f.encode(f.headers, list)
 }
 
 // encode returns the bytes that a file holds for a value. They are valid until the next call.
@@ -237,7 +275,7 @@ func (f *fileFormat) newLayout(s *connect.Schema) (*layout, error) {
 			return encode(dst, &connect.Struct{Schema: s, Values: []any{v}})
 		}
 	}
-	_, err = newTable(a)
+	_, err = newTable(a, false, nil)
 	return l, err
 }
 
@@ -264,21 +302,21 @@ func appendBytes(dst []byte, v any) ([]byte, error) {
 }
 
 // write turns encoded records into an object. It may be called concurrently.
-func (f *fileFormat) write(w io.Writer, records io.Reader, l *layout, name string) error {
+func (f *fileFormat) write(w io.Writer, records func() io.Reader, l *layout, name string) error {
 	switch {
 	case f.class == "AvroFormat":
-		return writeAvro(w, records, l.text, f.cfg.String("avro.codec"), name)
+		return writeAvro(w, records(), l.text, f.cfg.String("avro.codec"), name)
 	case f.class == "ParquetFormat":
-		return writeParquet(w, records, l.avro, f.cfg.String("parquet.codec"))
+		return writeParquet(w, records, l, f.cfg.String("parquet.codec"), f.cfg.String(typesProperty) == "logical")
 	case !f.gzip:
-		_, err := io.Copy(w, records)
+		_, err := io.Copy(w, records())
 		return err
 	}
 	zw, err := gzip.NewWriterLevel(w, int(f.cfg.Int("s3.compression.level")))
 	if err != nil {
 		return err
 	}
-	if _, err := io.Copy(zw, records); err != nil {
+	if _, err := io.Copy(zw, records()); err != nil {
 		return err
 	}
 	return zw.Close()

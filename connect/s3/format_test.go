@@ -116,6 +116,43 @@ func TestContainers(t *testing.T) {
 	}
 }
 
+func TestParquetTypes(t *testing.T) {
+	debezium := func(t connect.Type, name string) *connect.Schema {
+		return &connect.Schema{Type: t, Name: "io.debezium.time." + name}
+	}
+	digits := func(n int64) connect.Decimal { // the largest number with n digits
+		limit := new(big.Int).Exp(big.NewInt(10), big.NewInt(n), nil)
+		return connect.Decimal{Unscaled: limit.Sub(limit, big.NewInt(1)), Scale: 2}
+	}
+	for _, c := range []struct {
+		schema        *connect.Schema
+		value         any
+		logical, avro string
+	}{
+		{connect.DecimalSchema(2), digits(38), "DECIMAL(38,2)", "DECIMAL(64,2)"},
+		{connect.DecimalSchema(2), digits(39), "STRING", "DECIMAL(64,2)"},
+		{debezium(connect.TypeInt32, "Date"), int32(1), "DATE", "INT"},
+		{debezium(connect.TypeInt32, "Time"), int32(1), "TIME(isAdjustedToUTC=false,unit=MILLIS)", "INT"},
+		{debezium(connect.TypeInt64, "MicroTime"), int64(1), "TIME(isAdjustedToUTC=false,unit=MICROS)", "INT"},
+		{debezium(connect.TypeInt64, "MicroTime"), int64(-1), "INT", "INT"},
+		{debezium(connect.TypeInt64, "MicroTimestamp"), int64(1), "TIMESTAMP(isAdjustedToUTC=false,unit=MICROS", "INT"},
+	} {
+		for types, want := range map[string]string{"logical": c.logical, "avro": c.avro} {
+			r := newRig(t, startFake(t, false))
+			s := r.open("flush.size=1", "format.class=ParquetFormat", typesProperty+"="+types)
+			records := structs(record("R", "v", c.schema.AsOptional(), c.value))
+			r.write(s, records)
+			r.wantRecords(r.restore(nil), records)
+			data := r.objects()["topics/t/partition=0/t+0+0000000000.snappy.parquet"]
+			file, err := parquet.OpenFile(strings.NewReader(data), int64(len(data)))
+			r.check(err)
+			if got := file.Root().Column("v").Type().String(); !strings.HasPrefix(got, want) {
+				t.Errorf("%s %v with %s types: got %s, want %s", c.schema.Name, c.value, types, got, want)
+			}
+		}
+	}
+}
+
 // The extensions are those of Apache Parquet's Java library.
 func TestParquetExtensions(t *testing.T) {
 	for codec, want := range map[string]string{
@@ -239,6 +276,7 @@ func TestRealStore(t *testing.T) {
 	t.Run("readers", func(t *testing.T) { independentReaders(t, store) })
 	t.Run("large", func(t *testing.T) { largeParquet(t, store) })
 	t.Run("crashes", func(t *testing.T) { crashes(t, store, 8) })
+	t.Run("restore", func(t *testing.T) { restoreEveryFormat(t, store) })
 	t.Run("conflicts", func(t *testing.T) { conflicts(t, store) })
 	t.Run("worker", func(t *testing.T) { throughWorker(t, store, 20000) })
 	for name, f := range map[string]fault{

@@ -19,6 +19,9 @@ import (
 const (
 	rowGroupBytes = 32 << 20 // before compression; a row group is built in memory
 	maxBlockCells = 32 << 10
+	// footerSchema is the name of the Avro schema in a file's footer. It is not parquet.avro.schema, because Java's
+	// reader could then expect the two-level lists of its own writer.
+	footerSchema = "ottla.avro.schema"
 )
 
 // parquetCodec returns a codec and what it adds to the names of objects.
@@ -38,27 +41,29 @@ func parquetCodec(name string) (_ compress.Codec, extension string) {
 	return &parquet.Uncompressed, ""
 }
 
-// writeParquet converts records in Avro's encoding.
-func writeParquet(w io.Writer, records io.Reader, a *format.Avro, codec string) error {
-	t, err := newTable(a)
+// writeParquet converts records in Avro's encoding. It may call records twice.
+func writeParquet(w io.Writer, records func() io.Reader, l *layout, codec string, forEngines bool) error {
+	t, err := newTable(l.avro, forEngines, nil)
+	if err == nil && t.narrowings != nil {
+		var wide []int
+		if wide, err = t.wideColumns(records()); err == nil {
+			t, err = newTable(l.avro, forEngines, wide)
+		}
+	}
 	if err != nil {
 		return err
 	}
 	compression, _ := parquetCodec(codec)
-	out := columnar.NewWriter(w, parquet.NewSchema(a.Name, t.root), len(t.columns), compression)
+	out := columnar.NewWriter(w, parquet.NewSchema(l.avro.Name, t.root), len(t.columns), compression)
+	out.SetKeyValueMetadata(footerSchema, l.text)
 	size := 0
 	columns := out.ColumnWriters()
-	err = eachBlock(records, max(1, maxBlockCells/len(t.columns)), func(count int, data []byte) error {
-		t.data = data
-		size = size + len(data)
-		for range count {
-			t.shred(0, 0)
-		}
+	err = t.eachBlock(records(), func(bytes int) error {
+		size = size + bytes
 		for i, values := range t.columns {
 			if _, err := columns[i].WriteRowValues(values); err != nil {
 				return err
 			}
-			t.columns[i] = values[:0]
 			size = size + 8*len(values)
 		}
 		if size < rowGroupBytes {
@@ -73,6 +78,20 @@ func writeParquet(w io.Writer, records io.Reader, a *format.Avro, codec string) 
 	return out.Close()
 }
 
+// eachBlock calls use with each block of records in t.columns. bytes is the block's size in Avro's encoding.
+func (t *table) eachBlock(records io.Reader, use func(bytes int) error) error {
+	return eachBlock(records, max(1, maxBlockCells/len(t.columns)), func(count int, data []byte) error {
+		t.data = data
+		for i := range t.columns {
+			t.columns[i] = t.columns[i][:0]
+		}
+		for range count {
+			t.shred(0, 0)
+		}
+		return use(len(data))
+	})
+}
+
 // A table is the Parquet schema for an Avro schema. It splits records into columns; they come from
 // this process's encoder and need no checks.
 type table struct {
@@ -80,17 +99,21 @@ type table struct {
 	shred   shredder
 	data    []byte
 	columns [][]parquet.Value
+
+	forEngines bool  // ottla.parquet.types=logical
+	wide       []int // the columns that must not be narrowed
+	narrowings []narrowing
 }
 
 // A shredder consumes one value and appends to its columns, at the levels that its parents have
 // reached.
 type shredder func(repetition, definition int)
 
-func newTable(a *format.Avro) (t *table, err error) {
+func newTable(a *format.Avro, forEngines bool, wide []int) (t *table, err error) {
 	if a.Type != "record" {
 		return nil, errors.New("ParquetFormat needs a struct; wrap the value with the HoistField transform")
 	}
-	t = &table{}
+	t = &table{forEngines: forEngines, wide: wide}
 	t.root, t.shred, err = t.node(a, 0)
 	return t, err
 }
@@ -124,21 +147,12 @@ func (t *table) node(a *format.Avro, depth int) (parquet.Node, shredder, error) 
 		return t.repeated(a, depth+1)
 	}
 	node, read := t.primitive(a)
-	switch a.Props.String("logicalType") {
-	case "date":
-		node = parquet.Date()
-	case "time-millis":
-		node = parquet.Time(parquet.Millisecond)
-	case "timestamp-millis":
-		node = parquet.Timestamp(parquet.Millisecond)
-	case "decimal":
-		scale := a.Props.Int("scale")
-		precision := a.Props.Int("precision")
-		if scale < 0 || precision < max(scale, 1) {
-			return nil, nil, fmt.Errorf("a decimal of precision %d and scale %d cannot be written as Parquet",
-				precision, scale)
-		}
-		node = parquet.Decimal(scale, precision, parquet.ByteArrayType)
+	node, err := t.logicalType(a, node)
+	if err != nil {
+		return nil, nil, err
+	}
+	if a.Props.String("logicalType") == "decimal" && node.Type() == parquet.String().Type() {
+		read = decimalText(read, a.Props.Int("scale"))
 	}
 	c := len(t.columns)
 	t.columns = append(t.columns, nil)

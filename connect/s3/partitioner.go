@@ -15,7 +15,12 @@ import (
 	"ottla.dev/ottla/connect/internal/reshape"
 )
 
-const maxNameBytes = 1024
+const (
+	maxNameBytes   = 1024
+	escapeProperty = "ottla.s3.escape.partition.values"
+	// maxMillis is the end of the year 9999.
+	maxMillis = 253402300799999
+)
 
 // partitioner chooses the names of objects.
 type partitioner struct {
@@ -24,6 +29,7 @@ type partitioner struct {
 	affix, tombstones        string
 
 	fields []string // of FieldPartitioner
+	escape bool
 
 	extractor string
 	timeField []string
@@ -41,6 +47,7 @@ func newPartitioner(cfg connect.Config) (p *partitioner, err error) {
 		width:      int(cfg.Int("filename.offset.zero.pad.width")),
 		affix:      cfg.String("s3.schema.partition.affix.type"),
 		tombstones: cfg.String("tombstone.encoded.partition"),
+		escape:     cfg.Bool(escapeProperty),
 		extractor:  cfg.String("timestamp.extractor"),
 		timeField:  strings.Split(cfg.String("timestamp.field"), "."),
 	}
@@ -135,10 +142,12 @@ func (p *partitioner) directory(r *connect.SinkRecord, t time.Time) (string, err
 			return "", fmt.Errorf("partition.field.name: %w", err)
 		}
 		b = append(append(b, name...), '=')
-		switch v.(type) {
+		switch v := v.(type) {
 		case nil:
 			b = append(b, "null"...)
-		case string, bool, int8, int16, int32, int64:
+		case string:
+			b = p.appendValue(b, v)
+		case bool, int8, int16, int32, int64:
 			b = fmt.Append(b, v)
 		default:
 			return "", fmt.Errorf("partition.field.name: field %s is %s, not a string, integer or boolean",
@@ -146,6 +155,28 @@ func (p *partitioner) directory(r *connect.SinkRecord, t time.Time) (string, err
 		}
 	}
 	return string(b), nil
+}
+
+// appendValue appends the text of a field to a directory. Query engines take the column from the directory, so the
+// characters that they would misread become %XX, which they decode. Other values keep Confluent's names.
+func (p *partitioner) appendValue(b []byte, text string) []byte {
+	if !p.escape {
+		return append(b, text...)
+	}
+	readsAsNull := strings.EqualFold(text, "null")
+	for i := 0; i < len(text); {
+		c, size := utf8.DecodeRuneInString(text[i:])
+		if i == 0 && readsAsNull || strings.ContainsRune(`/\%=?`, c) || unicode.IsControl(c) ||
+			c == utf8.RuneError && size == 1 {
+			for _, octet := range []byte(text[i : i+size]) {
+				b = fmt.Appendf(b, "%%%02X", octet)
+			}
+		} else {
+			b = append(b, text[i:i+size]...)
+		}
+		i += size
+	}
+	return b
 }
 
 func (p *partitioner) withSchema(directory string, s *connect.Schema) string {
@@ -207,6 +238,23 @@ func nestedField(value any, name string) (any, error) {
 	return nestedField(v, inner)
 }
 
+// instant returns the time that a number stands for in a field of the given logical type.
+func (p *partitioner) instant(n int64, logicalType string) (time.Time, error) {
+	switch name, isDebezium := strings.CutPrefix(logicalType, "io.debezium.time."); {
+	// Without a type, a number that would be after the year 9999 as milliseconds has a finer unit.
+	case name == "NanoTimestamp", !isDebezium && n/1000 > maxMillis:
+		return time.Unix(0, n), nil
+	case name == "MicroTimestamp", !isDebezium && n > maxMillis:
+		return time.UnixMicro(n), nil
+	case name == "Timestamp", !isDebezium:
+		return time.UnixMilli(n), nil
+	case name == "Date": // at noon, because a day may lack its midnight
+		return time.Date(1970, time.January, 1+int(n), 12, 0, 0, 0, p.zone), nil
+	}
+	return time.Time{}, fmt.Errorf("timestamp.field: %s has the type %s, which is not a date or a timestamp",
+		strings.Join(p.timeField, "."), logicalType)
+}
+
 // time returns a record's time according to timestamp.extractor.
 func (p *partitioner) time(r *connect.SinkRecord, now time.Time) (_ time.Time, err error) {
 	switch {
@@ -218,7 +266,11 @@ func (p *partitioner) time(r *connect.SinkRecord, now time.Time) (_ time.Time, e
 		return r.Timestamp, nil
 	}
 	v := r.Value
+	logicalType := ""
 	for _, name := range p.timeField {
+		if st, ok := v.(*connect.Struct); ok && st.Schema.Index(name) >= 0 {
+			logicalType = st.Schema.Fields[st.Schema.Index(name)].Schema.Name
+		}
 		if v, err = field(v, name); err != nil {
 			return now, fmt.Errorf("timestamp.field: %w", err)
 		}
@@ -227,16 +279,16 @@ func (p *partitioner) time(r *connect.SinkRecord, now time.Time) (_ time.Time, e
 	case time.Time:
 		return v, nil
 	case int64:
-		return time.UnixMilli(v), nil
+		return p.instant(v, logicalType)
 	case int32:
-		return time.UnixMilli(int64(v)), nil
+		return p.instant(int64(v), logicalType)
 	case float64:
 		if v > -1e18 && v < 1e18 {
-			return time.UnixMilli(int64(v)), nil
+			return p.instant(int64(v), "")
 		}
 	case string:
-		if millis, err := strconv.ParseInt(v, 10, 64); err == nil {
-			return time.UnixMilli(millis), nil
+		if n, err := strconv.ParseInt(v, 10, 64); err == nil {
+			return p.instant(n, "")
 		}
 		for _, clock := range []string{"T15:04:05", "T15:04", "T15", ""} {
 			for _, zone := range []string{"Z07:00", "Z0700", "Z07", ""} {

@@ -35,9 +35,10 @@ type fakeS3 struct {
 }
 
 type fakeObject struct {
-	header http.Header
-	parts  map[string][]byte
-	data   []byte
+	header   http.Header
+	parts    map[string][]byte
+	data     []byte
+	modified time.Time
 }
 
 func (o *fakeObject) etag() string { return fmt.Sprintf(`"%x"`, sha256.Sum256(o.data)) }
@@ -59,13 +60,7 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		fail(w, 400, "IncompleteBody")
 	case query.Has("list-type"):
-		fmt.Fprint(w, "<ListBucketResult>")
-		for name := range f.objects {
-			if key, ok := strings.CutPrefix(name, path); ok {
-				fmt.Fprintf(w, "<Contents><Key>%s</Key></Contents>", key)
-			}
-		}
-		fmt.Fprint(w, "</ListBucketResult>")
+		f.list(w, path, query)
 	case strings.HasSuffix(path, "/"): // creates a bucket
 	case query.Has("uploads"):
 		id = fmt.Sprint(len(f.uploads))
@@ -77,15 +72,32 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		upload.parts[query.Get("partNumber")] = data
 	case id != "" && r.Method == "DELETE":
 		f.uploads[id] = nil
+	case r.Method == "DELETE":
+		delete(f.objects, path)
+		w.WriteHeader(http.StatusNoContent)
 	case r.Method == "PUT" || r.Method == "POST":
 		f.create(w, r, &fakeObject{header: r.Header, data: data})
 	case o == nil:
 		fail(w, 404, "NoSuchKey")
 	default:
 		w.Header().Set(stampHeader, o.header.Get(stampHeader))
+		w.Header().Set(partsHeader, o.header.Get(partsHeader))
 		w.Header().Set("ETag", o.etag())
 		http.ServeContent(w, r, "", time.Unix(1, 0), bytes.NewReader(o.data))
 	}
+}
+
+func (f *fakeS3) list(w io.Writer, bucket string, query url.Values) {
+	fmt.Fprint(w, "<ListBucketResult>")
+	for _, name := range slices.Sorted(maps.Keys(f.objects)) {
+		key, ok := strings.CutPrefix(name, bucket)
+		o := f.objects[name]
+		if ok && strings.HasPrefix(key, query.Get("prefix")) && key > query.Get("start-after") {
+			fmt.Fprintf(w, "<Contents><Key>%s</Key><ETag>%s</ETag><Size>%d</Size>", key, o.etag(), len(o.data))
+			fmt.Fprintf(w, "<LastModified>%s</LastModified></Contents>", o.modified.UTC().Format(time.RFC3339Nano))
+		}
+	}
+	fmt.Fprint(w, "</ListBucketResult>")
 }
 
 func (f *fakeS3) create(w http.ResponseWriter, r *http.Request, o *fakeObject) {
@@ -109,6 +121,7 @@ func (f *fakeS3) create(w http.ResponseWriter, r *http.Request, o *fakeObject) {
 		}
 		fmt.Fprint(w, "<CompleteMultipartUploadResult><Bucket>b</Bucket></CompleteMultipartUploadResult>")
 	}
+	o.modified = time.Now()
 	f.objects[r.URL.Path] = o
 }
 
@@ -236,12 +249,17 @@ func (r *rig) wantError(err error, text string) {
 // env takes settings as name=value.
 func (r *rig) env(settings ...string) connect.Env {
 	r.Helper()
+	return r.envOf(configDef(), settings...)
+}
+
+func (r *rig) envOf(def connect.ConfigDef, settings ...string) connect.Env {
+	r.Helper()
 	config := maps.Clone(r.config)
 	for _, s := range settings {
 		name, value, _ := strings.Cut(s, "=")
 		config[name] = value
 	}
-	env := connecttest.Env(r, configDef(), config)
+	env := connecttest.Env(r, def, config)
 	env.Log = slog.New(slog.DiscardHandler)
 	return env
 }
@@ -274,11 +292,23 @@ func (r *rig) write(s *sink, records []*connect.SinkRecord) int64 {
 	return offset
 }
 
+// store uploads an object as another program would.
+func (r *rig) store(name, content string) {
+	r.Helper()
+	_, err := r.client.PutObject(r.Context(), r.bucket, name, strings.NewReader(content), int64(len(content)), "", "",
+		minio.PutObjectOptions{DisableContentSha256: true})
+	r.check(err)
+}
+
+// objects returns the objects that Confluent's connector writes too, and so no indexes.
 func (r *rig) objects() map[string]string {
 	r.Helper()
 	all := map[string]string{}
 	for o := range r.client.ListObjectsIter(r.Context(), r.bucket, minio.ListObjectsOptions{Recursive: true}) {
 		r.check(o.Err)
+		if strings.HasSuffix(o.Key, indexExtension) {
+			continue
+		}
 		body, _, _, err := r.client.GetObject(r.Context(), r.bucket, o.Key, minio.GetObjectOptions{})
 		r.check(err)
 		data, err := io.ReadAll(body)

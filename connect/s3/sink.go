@@ -19,6 +19,7 @@ type sink struct {
 	bucket  *bucket
 	names   *partitioner
 	formats []*fileFormat
+	indexer *indexer
 
 	flushSize, maxOpen     int
 	interval, schedule     time.Duration
@@ -37,6 +38,7 @@ type sink struct {
 	uploaded, adopted int64  // files
 	shortage          string // why files were last uploaded early
 	shortageAt        time.Time
+	mayNotList        bool // see listEarlier
 }
 
 // An entry is a record that is ready to be appended.
@@ -44,7 +46,9 @@ type entry struct {
 	location location
 	period   string    // the time-based directory, if there is one
 	time     time.Time // zero if it is not needed, or the record has none
-	parts    []encoded
+	parts    []encoded // the last one is for the index
+
+	needsIndex bool
 }
 
 type encoded struct {
@@ -60,6 +64,7 @@ func newSink(env connect.Env, task connect.SinkTask) (s *sink, err error) {
 		env:           env,
 		task:          task,
 		now:           time.Now,
+		indexer:       newIndexer(cfg),
 		partitions:    map[connect.TopicPartition]*partition{},
 		caughtUp:      map[chain]bool{},
 		flushSize:     int(cfg.Int("flush.size")),
@@ -67,7 +72,7 @@ func newSink(env connect.Env, task connect.SinkTask) (s *sink, err error) {
 		interval:      cfg.Millis("rotate.interval.ms"),
 		schedule:      cfg.Millis("rotate.schedule.interval.ms"),
 		compatibility: cfg.String("schema.compatibility"),
-		onNull:        cfg.String("behavior.on.null.values"),
+		onNull:        nullBehavior(cfg),
 		memoryLimit:   cfg.Int("ottla.s3.buffer.bytes"),
 		diskLimit:     cfg.Int("ottla.s3.spool.bytes"),
 		reportNulls: cfg.Bool("report.null.values.to.dlq") &&
@@ -102,7 +107,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	for _, r := range records {
 		p := s.partitions[r.Origin.TopicPartition]
 		if p == nil {
-			p = &partition{last: -1}
+			p = &partition{last: -1, previous: -1}
 			s.partitions[r.Origin.TopicPartition] = p
 		}
 		if r.Origin.Offset <= p.last {
@@ -130,19 +135,21 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 
 func (s *sink) put(ctx context.Context, p *partition, r *connect.SinkRecord, now time.Time) error {
 	if r.Value == nil && s.onNull != "write" {
-		if s.onNull == "fail" {
-			return fmt.Errorf("the record %v is a tombstone; set behavior.on.null.values to ignore or write", r.Origin)
-		} else if s.reportNulls {
-			return s.task.Reject(ctx, r,
-				problem("behavior.on.null.values", "the record is a tombstone, which is ignored"))
+		return s.skipTombstone(ctx, p, r)
+	}
+	if s.onNull == afterEvents {
+		if err := p.noteValue(r.Value); err != nil {
+			return err
 		}
-		return nil
 	}
 	e, err := s.prepare(p, r, now)
 	if err != nil {
 		return s.task.Reject(ctx, r, err)
 	}
 	if err := s.settleAdopted(ctx, p, r.Origin.Offset-1); err != nil {
+		return err
+	}
+	if err := s.redirect(ctx, p, e, r, now); err != nil {
 		return err
 	}
 	if s.endsBatch(p, e) {
@@ -191,24 +198,25 @@ func (s *sink) prepare(p *partition, r *connect.SinkRecord, now time.Time) (e *e
 	}
 	for _, f := range s.formats {
 		part := encoded{format: f}
-		if f.role != connect.RoleValue {
-			schema, value, err := f.part(r)
-			if err == nil {
-				part.layout, part.data, err = f.encode(schema, value)
-			}
-			if err != nil {
-				return nil, fmt.Errorf("cannot write to a %s file: %w", f.extension, err)
-			}
-		} else if r.Value == nil {
+		switch {
+		case f.role == connect.RoleKey:
+			part.layout, part.data, err = f.encodeKey(r)
+		case f.role == connect.RoleHeader:
+			part.layout, part.data, err = f.encodeHeaders(r)
+		case r.Value == nil:
 			continue
-		} else {
+		default:
 			schema, project := p.history.resolve(r.ValueSchema, s.compatibility)
 			if part.layout, part.data, err = f.encode(schema, project(r.Value)); err != nil {
 				return nil, err
 			}
 		}
+		if err != nil {
+			return nil, fmt.Errorf("cannot write to a %s file: %w", f.extension, err)
+		}
 		e.parts = append(e.parts, part)
 	}
+	s.indexer.add(e, r, p.previous)
 	return e, s.checkLocation(p, e, r)
 }
 
@@ -224,7 +232,7 @@ func (s *sink) checkLocation(p *partition, e *entry, r *connect.SinkRecord) erro
 	}
 	name := s.names.name(e.location, connect.Origin{TopicPartition: r.Origin.TopicPartition, Offset: 1 << 62})
 	for _, part := range e.parts {
-		if err := checkName(name + part.format.extension); err != nil {
+		if err := checkName(part.format.objectName(name)); err != nil {
 			return err
 		}
 	}
@@ -260,6 +268,8 @@ func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, err
 		}
 		if len(p.files) > 0 {
 			pending[tp] = p.first
+		} else if p.undecided != nil {
+			pending[tp] = p.undecided.Offset
 		}
 	}
 	s.report("")
@@ -290,6 +300,10 @@ func (s *sink) report(activity string) {
 	if s.bucket.tagsRejected.Load() {
 		progress.Warnings = append(progress.Warnings,
 			"objects have no tags, because the store rejected them; grant s3:PutObjectTagging and restart the task")
+	}
+	if s.mayNotList {
+		progress.Warnings = append(progress.Warnings, "a crash can repeat records in a later Wallclock directory, "+
+			"because the task may not list its objects; grant s3:ListBucket for topics.dir and restart the task")
 	}
 	if s.bucket.ignoresConditions.Load() {
 		progress.Warnings = append(progress.Warnings, ignoredConditionsWarning)

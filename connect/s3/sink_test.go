@@ -57,6 +57,25 @@ func TestKeysHeadersAndTombstones(t *testing.T) {
 	})
 }
 
+func TestTombstonesOfChangeEventsAreSkipped(t *testing.T) {
+	source := connect.Map{{Key: "connector", Value: "postgresql"}, {Key: "table", Value: "t"}}
+	event := connect.Record{Topic: "t", Value: connect.Map{
+		{Key: "before", Value: connect.Map{}}, {Key: "after"}, {Key: "source", Value: source}, {Key: "op", Value: "d"},
+	}}
+	tombstone := connect.Record{Topic: "t", Key: "k"}
+	r := newRig(t, startFake(t, false))
+	s := r.open("flush.size=1")
+	records := connecttest.SinkRecords(5, tombstone, event, tombstone)
+	if first, last := r.write(s, records[:1]), r.write(s, records[1:]); first != 5 || last != 8 {
+		t.Errorf("the offsets to commit are %d and %d, want 5 and 8", first, last)
+	}
+	r.wantStarts(6)
+	_, err := r.put(r.open(), connecttest.SinkRecords(5, tombstone, connect.Record{Topic: "t", Value: "row"}))
+	r.wantError(err, "t-0 at offset 5 is a tombstone")
+	_, err = r.put(r.open(nullsProperty+"=fail"), records[1:])
+	r.wantError(err, "t-0 at offset 7 is a tombstone")
+}
+
 func TestNamesAndRejectedRecords(t *testing.T) {
 	r := newRig(t, startFake(t, false))
 	const (
@@ -118,10 +137,11 @@ func TestNamesAndRejectedRecords(t *testing.T) {
 		{field + "v", nil, "topics/t/v=null/t+"},
 		{field + "v", 1.5, "FLOAT64, not a string"},
 		{field + "w", "", "no field w"},
-		{field + "v", "x/../../../y", `the directory "." or ".."`},
-		{field + "v", "a\x00", "control character"},
+		{field + "v", "N/A \\=?é:+100%\n\xff", "/v=N%2FA %5C%3D%3Fé:+100%25%0A%FF/t+"},
+		{field + "v", "Null", "/v=%4Eull/t+"},
+		{field + "v " + escapeProperty + "=false", "x/../../../y", `the directory "." or ".."`},
+		{field + "v " + escapeProperty + "=false", "a\x00", "control character"},
 		{field + "v", strings.Repeat("x", 1000), "exceed 1024 bytes"},
-		{"store.kafka.keys=true", 0, "has no key"},
 		{"format.class=ByteArrayFormat", 0, "cannot write STRUCT"},
 	} {
 		if c.value == 0 {
@@ -152,6 +172,44 @@ func TestNamesAndRejectedRecords(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", c.settings, got, c.want)
 		}
 	}
+}
+
+func TestTimestampFieldHasTheUnitOfItsSchema(t *testing.T) {
+	r := newRig(t, startFake(t, false))
+	s := r.open("partitioner.class=DailyPartitioner", "timestamp.extractor=RecordField", "timezone=-08:00")
+	const day = "year=2026/month=10/day=25"
+	at := time.Date(2026, 10, 25, 20, 0, 0, 0, time.UTC)
+	for _, c := range []struct {
+		name  string
+		value any
+		want  string
+	}{
+		{"io.debezium.time.Timestamp", at.UnixMilli(), day},
+		{"io.debezium.time.MicroTimestamp", at.UnixMicro(), day},
+		{"io.debezium.time.MicroTimestamp", int64(2e11), "year=1970/month=01/day=02"},
+		{"io.debezium.time.NanoTimestamp", at.UnixNano(), day},
+		{"io.debezium.time.Date", int32(at.Unix() / 86400), day},
+		{"io.debezium.time.MicroTime", int64(1), "not a date or a timestamp"},
+		{"", at.UnixMicro(), day},
+		{"", at.UnixNano(), day},
+	} {
+		row := structs(record("R", "timestamp", &connect.Schema{Type: connect.TypeInt64, Name: c.name}, c.value))[0]
+		instant, err := s.names.time(row, at)
+		if got := fmt.Sprint(s.names.timeDirectory(instant), err); !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+func TestWallclockContinuesInAnEarlierDirectory(t *testing.T) {
+	r := newRig(t, startFake(t, false))
+	records := events(6, 1)
+	for hour, n := range []int{3, 6} {
+		s := r.open("partitioner.class=HourlyPartitioner")
+		s.now = func() time.Time { return time.Unix(int64(hour+1)*3600, 0) }
+		r.write(s, records[:n])
+	}
+	r.check(r.onceEach(len(records), false))
 }
 
 func TestRotation(t *testing.T) {

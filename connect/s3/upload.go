@@ -25,6 +25,8 @@ import (
 const (
 	stampHeader = "X-Amz-Meta-Ottla-Records"
 	stampFormat = "topic=%s partition=%d first=%d last=%d count=%d timestamp=%d"
+	// partsHeader lists the objects of a file, so that a source that finds the first one waits for the others.
+	partsHeader = "X-Amz-Meta-Ottla-Parts"
 	// maxParts leaves a margin below S3's 10,000, because a format can be larger than its records.
 	maxParts = 2000
 )
@@ -46,6 +48,7 @@ type stored struct {
 	etag    string // empty if there is no object
 	stamped bool   // false if another program wrote it
 	stamp   stamp
+	parts   string
 }
 
 func (b *bucket) stat(ctx context.Context, name string) (found stored, _ error) {
@@ -61,6 +64,7 @@ func (b *bucket) stat(ctx context.Context, name string) (found stored, _ error) 
 	_, err = fmt.Sscanf(info.Metadata.Get(stampHeader), stampFormat, &s.first.Topic, &s.first.Partition,
 		&s.first.Offset, &s.last, &s.count, &s.timestamp)
 	found.etag = info.ETag
+	found.parts = info.Metadata.Get(partsHeader)
 	found.stamped = err == nil
 	return found, nil
 }
@@ -69,7 +73,10 @@ func (b *bucket) stat(ctx context.Context, name string) (found stored, _ error) 
 type object struct {
 	name      string
 	stamp     stamp
-	exclusive bool  // it must not replace an object with another stamp
+	parts     string
+	exclusive bool  // it must not replace an object with other records
+	companion bool  // it is not the first object of its file
+	taken     bool  // its name is known to be in use
 	size      int64 // before formatting and compression
 	write     func(io.Writer) error
 }
@@ -80,6 +87,15 @@ func (b *bucket) put(ctx context.Context, o object) error {
 	var found stored
 	tagged := b.tags != nil && !b.tagsRejected.Load()
 	for attempt := 0; ; attempt++ {
+		if o.taken {
+			var err error
+			if found, err = b.stat(ctx, o.name); err != nil || found.stamp == o.stamp {
+				return err
+			}
+			if err := b.mayReplace(ctx, o, found); err != nil {
+				return err
+			}
+		}
 		err := b.upload(ctx, o, found.etag, tagged)
 		r := s3client.Response(err)
 		switch {
@@ -98,20 +114,8 @@ func (b *bucket) put(ctx context.Context, o object) error {
 			tagged = false
 		case !isConflict(err) || attempt > b.retries+1:
 			return fmt.Errorf("cannot upload %s to bucket %s: %w", o.name, b.name, explain(err))
-		case o.exclusive:
-			if found, err = b.stat(ctx, o.name); err != nil || found.stamp == o.stamp {
-				return err
-			}
-			if found.stamped {
-				return fmt.Errorf(
-					"write conflict: another task stored %s first (%v); this task restarts and continues after it",
-					o.name, found.stamp)
-			}
-			// An object without a stamp does not show which records it has, so the next attempt replaces it.
-			// Confluent's connector leaves such an object if it stops between an upload and its offset commit.
-			if found.etag != "" {
-				b.log.Warn("replacing an object that another program wrote", "object", o.name)
-			}
+		default:
+			o.taken = o.exclusive
 		}
 	}
 }
@@ -160,7 +164,7 @@ func (b *bucket) upload(ctx context.Context, o object, replace string, tagged bo
 		ctx:      ctx,
 		object:   o.name,
 		partSize: max(b.partSize, int(o.size/maxParts)),
-		options:  b.options(o.stamp, tagged),
+		options:  b.options(o, tagged),
 	}
 	u.part = make([]byte, 0, min(o.size+4096, int64(u.partSize)))
 	err := o.write(u)
@@ -181,9 +185,10 @@ func (b *bucket) upload(ctx context.Context, o object, replace string, tagged bo
 	return err
 }
 
-func (b *bucket) options(s stamp, tagged bool) minio.PutObjectOptions {
+func (b *bucket) options(o object, tagged bool) minio.PutObjectOptions {
+	s := o.stamp
 	options := minio.PutObjectOptions{
-		UserMetadata:         map[string]string{stampHeader: s.String()},
+		UserMetadata:         map[string]string{stampHeader: s.String(), partsHeader: o.parts},
 		ServerSideEncryption: b.sse,
 		StorageClass:         b.storageClass,
 		DisableContentSha256: true, // not all stores decode chunked signatures

@@ -63,6 +63,19 @@ func (r *Reader) BinaryColumns() []string { return r.binary }
 
 // Next returns the next row, or io.EOF. The caller may keep the row.
 func (r *Reader) Next() (row []byte, err error) {
+	if _, err := r.NextColumns(); err != nil {
+		return nil, err
+	}
+	defer describeFailure(&err)
+	return r.root.appendPresent(nil, r.values)
+}
+
+// Footer returns the metadata of the file.
+func (r *Reader) Footer() *format.FileMetaData { return r.footer }
+
+// NextColumns is Next for a caller that assembles rows itself. It returns the row's values for each leaf of the
+// schema, which are valid until the next call.
+func (r *Reader) NextColumns() (_ [][]parquet.Value, err error) {
 	defer describeFailure(&err)
 	for len(r.batch) == 0 {
 		if err := r.decode(); err != nil {
@@ -75,7 +88,7 @@ func (r *Reader) Next() (row []byte, err error) {
 		return true
 	})
 	r.batch = r.batch[1:]
-	return r.root.appendPresent(nil, r.values)
+	return r.values, nil
 }
 
 // decode fills the batch, or moves on to the next row group.

@@ -102,7 +102,7 @@ var fences = []fence{
 	{
 		"github.com/minio/...",
 		"internal/sys/objstore/s3 connect/s3 internal/sys/awskeys",
-		"only the S3 back end and the S3 sink use the S3 client",
+		"only the S3 back end and the S3 connectors use the S3 client",
 	},
 	{
 		"github.com/minio/minio-go/v7", "internal/sys/objstore/s3 connect/s3",

@@ -87,7 +87,8 @@ type topic struct {
 	limits
 	use        topicUse
 	keyless    keylessOutcome
-	hasHistory bool // see keepHistory
+	hasHistory bool  // see keepHistory
+	partitions int32 // see providePartition
 }
 
 // runSource runs a source until ctx ends, the source fails, or it reaches the end of its data.
@@ -274,6 +275,11 @@ func (s *source) emit(ctx context.Context, r *connect.SourceRecord, row *readRow
 	keep = keep && s.inspect(&out.Record, row)
 	if keep {
 		if failure, err = s.admit(ctx, &out.Record); err != nil {
+			return err
+		}
+	}
+	if keep && failure == nil {
+		if err := s.providePartition(ctx, s.last, out.Partition, r.TopicPartitions); err != nil {
 			return err
 		}
 	}
