@@ -85,7 +85,9 @@ type file struct {
 
 func (f *file) accepts(e *entry) bool {
 	for i, st := range f.streams {
-		if l := e.parts[i].layout; !st.skip && l != st.layout && !l.schema.Equal(st.layout.schema) {
+		l := e.parts[i].layout
+		keyless := &st.format.keyless
+		if !st.skip && l != st.layout && l != keyless && st.layout != keyless && !l.schema.Equal(st.layout.schema) {
 			return false
 		}
 	}
@@ -184,6 +186,9 @@ func (s *sink) append(p *partition, f *file, e *entry, at connect.Origin) error 
 			f.name+f.streams[0].format.extension, f.existing, at)
 	}
 	for i, st := range f.streams {
+		if st.layout == &st.format.keyless {
+			st.layout = e.parts[i].layout
+		}
 		if !st.skip {
 			grown := st.append(e.parts[i].data)
 			p.tails += int64(grown)

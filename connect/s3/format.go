@@ -38,6 +38,11 @@ type fileFormat struct {
 	header    *connect.Schema
 	headers   *connect.Schema // an array of header, which JSON and Parquet wrap in a struct
 
+	// A missing key has the layout keyless, which fits into any file. A container needs a schema that allows null
+	// instead, which is nullKey unless the record has one.
+	keyless layout
+	nullKey *connect.Schema
+
 	layouts cache.Cache[*connect.Schema, *layout]
 	last    *layout
 	scratch []byte
@@ -56,6 +61,7 @@ type layout struct {
 func newFormats(cfg connect.Config) (formats []*fileFormat, _ error) {
 	for role, part := range []string{connect.RoleValue: "", connect.RoleKey: "keys", connect.RoleHeader: "headers"} {
 		f := &fileFormat{cfg: cfg, role: connect.Role(role), class: simpleName(cfg.String("format.class"))}
+		f.nullKey = &connect.Schema{Type: connect.TypeString, Optional: true}
 		f.indexed = cfg.String(indexProperty) != "never"
 		if part != "" {
 			if !cfg.Bool("store.kafka." + part) {
@@ -137,20 +143,12 @@ func (f *fileFormat) encodeKey(r *connect.SinkRecord) (*layout, []byte, error) {
 		return f.encode(r.KeySchema, r.Key)
 	case f.isContainer() && r.KeySchema != nil && r.KeySchema.Optional:
 		return f.encode(r.KeySchema, nil)
-	case f.isContainer() && f.last != nil && f.last.schema.Optional:
-		return f.encode(f.last.schema, nil)
 	case f.isContainer():
-		return f.encode(&connect.Schema{Type: connect.TypeString, Optional: true}, nil)
+		return f.encode(f.nullKey, nil)
+	case f.class == "JsonFormat":
+		return &f.keyless, []byte("null\n"), nil
 	}
-	l := f.last // whatever its schema, so that the file need not end
-	var err error
-	if l == nil {
-		l, err = f.layout(r.KeySchema)
-	}
-	if f.class == "JsonFormat" {
-		return l, []byte("null\n"), err
-	}
-	return l, f.separator, err
+	return &f.keyless, f.separator, nil
 }
 
 // encodeHeaders is encode for the headers of a record.

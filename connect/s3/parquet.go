@@ -151,7 +151,7 @@ func (t *table) node(a *format.Avro, depth int) (parquet.Node, shredder, error) 
 	if err != nil {
 		return nil, nil, err
 	}
-	if a.Props.String("logicalType") == "decimal" && node.Type() == parquet.String().Type() {
+	if a.Props.String("logicalType") == "decimal" && isString(node.Type().LogicalType()) {
 		read = decimalText(read, a.Props.Int("scale"))
 	}
 	c := len(t.columns)

@@ -49,8 +49,7 @@ func (rs *readers) parquet(d *download) (entries, error) {
 	a := &assembler{}
 	for _, e := range rows.Footer().Schema {
 		if e.Type.Valid { // a leaf
-			_, isText := e.LogicalType.Value.(*footer.StringType)
-			a.isText = append(a.isText, isText)
+			a.isText = append(a.isText, isString(&e.LogicalType))
 		}
 	}
 	assemble := a.node(decoder.avro, 0, 0)

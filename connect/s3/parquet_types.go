@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/parquet-go/parquet-go"
+	footer "github.com/parquet-go/parquet-go/format"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/data/schema/format"
@@ -101,6 +102,11 @@ func (t *table) decimal(scale, precision int) (parquet.Node, error) {
 		return parquet.Decimal(scale, maxEngineDigits, parquet.ByteArrayType), nil
 	}
 	return parquet.String(), nil
+}
+
+func isString(t *footer.LogicalType) bool {
+	_, ok := t.Value.(*footer.StringType)
+	return ok
 }
 
 // decimalText converts the unscaled values that read returns to text.

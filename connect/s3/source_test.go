@@ -175,6 +175,7 @@ func restoreEveryFormat(t *testing.T, store testbed.S3) {
 					}
 				}
 				records[3].Value = nil
+				records[0].Key = nil
 				records[5].Key = nil
 				records[6].Headers = []connect.Header{{Name: "h", Value: "\xff007"}, {Name: "h", Value: ""}}
 				records[7].Value = nil

@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,9 +19,10 @@ import (
 
 const (
 	// timestampSlack is how far a producer's clock may be ahead of the worker's.
-	timestampSlack = 24 * time.Hour
-	// maxPeriods bounds the work of narrowing the listing.
-	maxPeriods = 2000
+	timestampSlack = 2 * time.Hour
+	// Up to maxListings directories are listed one by one, and up to maxPeriods by the common start of their names.
+	maxListings = 200
+	maxPeriods  = 10_000
 )
 
 // redirect moves an entry to the directory of an existing object that has its record.
@@ -29,7 +31,7 @@ func (s *sink) redirect(ctx context.Context, p *partition, e *entry, r *connect.
 		return nil
 	}
 	if p.earlier == nil {
-		if err := s.listEarlier(ctx, p, e, r, now); err != nil {
+		if err := s.listEarlier(ctx, p, r, now); err != nil {
 			return err
 		}
 	}
@@ -67,12 +69,12 @@ type replay struct {
 }
 
 // listEarlier fills p.earlier with the objects of r's partition that start at r or later.
-func (s *sink) listEarlier(ctx context.Context, p *partition, e *entry, r *connect.SinkRecord, now time.Time) error {
+func (s *sink) listEarlier(ctx context.Context, p *partition, r *connect.SinkRecord, now time.Time) error {
 	n := s.names
 	root := n.prefix + r.Topic + n.delim
-	base := fmt.Sprint(n.delim, r.Topic, n.fileDelim, strconv.Itoa(int(r.Origin.Partition)), n.fileDelim)
+	base := fmt.Sprintf("%s%s%s%d%[3]s", n.delim, r.Topic, n.fileDelim, r.Origin.Partition)
 	earlier := map[int64][]string{}
-	err := s.bucket.list(ctx, root+n.commonDirectory(e.period, r.Timestamp, now), func(o listed) error {
+	add := func(o listed) error {
 		name, isValues := strings.CutSuffix(strings.TrimPrefix(o.name, root), s.formats[0].extension)
 		if i := strings.LastIndex(name, base); isValues && i >= 0 {
 			if first, err := strconv.ParseInt(name[i+len(base):], 10, 64); err == nil && first >= r.Origin.Offset {
@@ -80,29 +82,44 @@ func (s *sink) listEarlier(ctx context.Context, p *partition, e *entry, r *conne
 			}
 		}
 		return nil
-	})
-	if s3client.Response(err).Code == "AccessDenied" { // a policy may allow s3:ListBucket for some prefixes only
-		s.mayNotList = true
-	} else if err != nil {
-		return err
+	}
+	for _, prefix := range n.possibleStarts(base, r.Timestamp, now) {
+		err := s.bucket.list(ctx, root+prefix, add)
+		if s3client.Response(err).Code == "AccessDenied" { // a policy may allow s3:ListBucket for some prefixes only
+			s.mayNotList = true
+			break
+		} else if err != nil {
+			return err
+		}
 	}
 	p.earlier = earlier
 	p.replayed = map[location]replay{}
 	return nil
 }
 
-// commonDirectory returns the common start of all directories to which a task can have written a record with the given
-// timestamp. current is the directory of now.
-func (p *partitioner) commonDirectory(current string, timestamp, now time.Time) string {
+// possibleStarts returns prefixes, below the topic's directory, of all objects to which a task can have written a record
+// with the given timestamp. base is the part of an object's name between its directory and its offset.
+func (p *partitioner) possibleStarts(base string, timestamp, now time.Time) []string {
 	from := timestamp.Add(-timestampSlack)
 	period := time.Duration(p.duration) * time.Millisecond
-	if p.affix == "PREFIX" || timestamp.After(now) || now.Sub(from)/period > maxPeriods {
-		return ""
+	if p.affix == "PREFIX" || from.After(now) || now.Sub(from)/period > maxPeriods {
+		return []string{""}
 	}
-	for t := from; t.Before(now); t = t.Add(period) {
-		for directory := p.timeDirectory(t); !strings.HasPrefix(directory, current); {
-			current = current[:len(current)-1]
-		}
+	if p.affix == "SUFFIX" {
+		base = p.delim
 	}
-	return strings.ToValidUTF8(current, "")
+	starts := []string{p.timeDirectory(now) + base}
+	// The step is half a period, because a change of the zone's offset can shorten one.
+	for t := from; t.Before(now); t = t.Add(period / 2) {
+		starts = append(starts, p.timeDirectory(t)+base)
+	}
+	slices.Sort(starts)
+	if starts = slices.Compact(starts); len(starts) <= maxListings {
+		return starts
+	}
+	common := starts[0]
+	for !strings.HasPrefix(starts[len(starts)-1], common) {
+		common = common[:len(common)-1]
+	}
+	return []string{strings.ToValidUTF8(common, "")}
 }
