@@ -222,11 +222,12 @@ func archiveConfig() connect.ConfigDef {
 		{Name: "tombstone.encoded.partition", Default: "tombstone", Doc: "The directory of tombstones."},
 	}
 	for _, name := range []string{
-		"partitioner.class", "partition.field.name", "partition.duration.ms", "path.format", "locale", "timezone",
+		"partitioner.class", "partition.field.name", "path.format", "locale", "timezone",
 		"timestamp.extractor", "timestamp.field", "filename.offset.zero.pad.width",
 	} {
 		def = append(def, configdef.Ignored(name, "All directories are read."))
 	}
+	def = append(def, configdef.IgnoredInteger("partition.duration.ms", "All directories are read."))
 	for _, name := range []string{"keys.format.class", "headers.format.class", "s3.compression.type"} {
 		def = append(def, configdef.Ignored(name, "The extension of an object shows its format."))
 	}
