@@ -163,7 +163,8 @@ func (m *run) try(a attempt) (faults, error) {
 	}
 	want := recorded.table.Final()
 	// Only the delete event of a table has the row's key in its value.
-	if a.reader.lacksKeys && a.writer.shape != events && a.table.Name == ct.History().Name {
+	lacksKeys := a.reader.lacksKeys && a.ofReader[storeKeys] == "" && a.writer.shape != events
+	if lacksKeys && a.table.Name == ct.History().Name {
 		got = slices.DeleteFunc(got, func(row object) bool {
 			return want.Rows[idOf(row)] == nil && slices.ContainsFunc(a.table.Changes, func(change ct.Change) bool {
 				return change.Row[ct.ID] == idOf(row)

@@ -87,7 +87,7 @@ type (
 		Big     *int64           `json:"big,omitempty"`
 		Ratio   *float32         `json:"ratio,omitempty"`
 		Measure *float64         `json:"measure,omitempty"`
-		Price   *json.Number     `json:"price,omitempty"`
+		Price   *json.Number     `json:"price,omitempty"   sql:"numeric(30,4)"`
 		Code    *string          `json:"code,omitempty"`
 		Phrase  *string          `json:"phrase,omitempty"`
 		Raw     *[]byte          `json:"raw,omitempty"`
@@ -99,6 +99,12 @@ type (
 		Token   *string          `json:"token,omitempty"`
 		Doc     *json.RawMessage `json:"doc,omitempty"`
 		Tags    *[]*string       `json:"tags,omitempty"`
+	}
+	millisRow struct {
+		valuesRow
+		Opens *time.Duration `json:"opens,omitempty" sql:"time(3)"`
+		Seen  *time.Time     `json:"seen,omitempty"  sql:"timestamp(3)"`
+		Paid  *time.Time     `json:"paid,omitempty"  sql:"timestamptz(3)"`
 	}
 	// limitsRow has strings, as the manual advises for NaN and for months.
 	limitsRow struct {
@@ -119,6 +125,9 @@ type (
 func readApplication(r *reading) ([]object, error) {
 	switch r.table.Name {
 	case ct.Values().Name:
+		if r.remedy[inMillis] != "" {
+			return readStructs[millisRow](r)
+		}
 		return readStructs[valuesRow](r)
 	case ct.Limits().Name:
 		return readStructs[limitsRow](r)

@@ -3,7 +3,6 @@ package matrix_test
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -65,8 +64,6 @@ func sinkReaders() []*reader {
 	}
 }
 
-const s3Sink = "io.confluent.connect.s3.S3SinkConnector"
-
 func (r *reading) isKeyed() bool { return r.writer.shape != keyless }
 
 // runSink runs the reader's connector until it has committed the whole recording.
@@ -100,12 +97,11 @@ func (r *reading) passThrough() settings {
 	return nil
 }
 
-func (r *reading) foldValues(values []any) []object {
-	var log []entry
+func entriesOf(values []any) (log []entry) {
 	for _, value := range values {
 		log = append(log, entry{value: value})
 	}
-	return fold(log, r.hasEvents())
+	return log
 }
 
 func readFile(r *reading) ([]object, error) {
@@ -118,7 +114,7 @@ func readFile(r *reading) ([]object, error) {
 		return nil, err
 	}
 	text, err := os.ReadFile(path)
-	return r.foldValues(parseLines(text)), err
+	return fold(entriesOf(parseLines(text)), r.hasEvents()), err
 }
 
 // A receiver is the API of the HTTP sinks. It keeps the requests for /TARGET/KEY.
@@ -324,57 +320,4 @@ func readSearch(r *reading) ([]object, error) {
 		rows = append(rows, row)
 	}
 	return rows, err
-}
-
-func (b *bed) storeSettings() settings {
-	return settings{
-		"store.url": b.store.URL, "s3.bucket.name": bucket, "s3.region": b.store.Region,
-		"aws.access.key.id": b.store.AccessKey, "aws.secret.access.key": b.store.SecretKey,
-	}
-}
-
-// archive writes the recording to the prefix that the target names, in one of the S3 sink's formats.
-func (r *reading) archive(class string, config settings) error {
-	return r.runSink(r.storeSettings(), config, settings{
-		"format.class": "io.confluent.connect.s3.format." + class, "topics.dir": r.target,
-		"flush.size": "1000", "rotate.schedule.interval.ms": "500",
-	})
-}
-
-// readArchive reads the objects from the server's directory.
-func readArchive(class string) func(*reading) ([]object, error) {
-	return func(r *reading) ([]object, error) {
-		if err := r.archive(class, nil); err != nil {
-			return nil, err
-		}
-		paths, err := filepath.Glob(filepath.Join(r.store.Dir, bucket, r.target, r.topic, "*", "*"))
-		if err != nil {
-			return nil, err
-		}
-		var values []any
-		for _, path := range paths {
-			more, err := r.readObject(path)
-			if err != nil {
-				return nil, err
-			}
-			values = append(values, more...)
-		}
-		return r.foldValues(values), nil
-	}
-}
-
-func (b *bed) readObject(path string) ([]any, error) {
-	function := "read_" + filepath.Ext(path)[1:]
-	if function == "read_json" { // DuckDB would round the numbers
-		text, err := os.ReadFile(path)
-		return parseLines(text), err
-	}
-	// The driver sorts the rows of a result, so the object's rows are one list.
-	result, err := b.askDuckDB(testbed.IcebergTable{},
-		fmt.Sprintf("SELECT list(t) AS records FROM %s(%s) t", function, sqlText(path)))
-	if err != nil {
-		return nil, err
-	}
-	records, _ := rowOf(result[0])["records"].([]any)
-	return records, nil
 }

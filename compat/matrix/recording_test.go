@@ -1,6 +1,7 @@
 package matrix_test
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -70,7 +71,7 @@ func (r *recording) record() error {
 	}
 	records, err := r.records(r.topic)
 	if len(records) == 0 {
-		return fmt.Errorf("the topic has no records (%w)", err)
+		return errors.Join(errors.New("the topic has no records"), err)
 	}
 	r.last = records[len(records)-1].Offset
 	return err
@@ -189,5 +190,5 @@ func inFormats(w writer, formats ...format) (all []*writer) {
 }
 
 func writers() []*writer {
-	return slices.Concat(databaseWriters(), mongoWriters(), sourceWriters(), clientWriters())
+	return slices.Concat(databaseWriters(), mongoWriters(), sourceWriters(), archiveWriters(), clientWriters())
 }

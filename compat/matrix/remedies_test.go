@@ -23,8 +23,11 @@ type remedy struct {
 	apply func(a *attempt) bool
 }
 
-// asText is the setting with which readSQL declares its columns for numbers as text.
-const asText = "declare as text"
+// These settings change what a user declares in SQL or in Go.
+const (
+	asText   = "floats and numerics as text"
+	inMillis = "times in milliseconds"
+)
 
 const transforms = "org.apache.kafka.connect.transforms."
 
@@ -35,8 +38,9 @@ var remedies = []remedy{
 	{"use a converter that has schemas", writeSchemas},
 	{"declare it as text", setInReader(settings{asText: "true"})},
 	{"ottla.collection.drop.handling.mode", setInReader(settings{"ottla.collection.drop.handling.mode": "truncate"})},
-	{"behavior.on.null.values", setInReader(settings{"behavior.on.null.values": "ignore"})},
-	{"or JsonFormat", setInReader(settings{"format.class": "io.confluent.connect.s3.format.json.JsonFormat"})},
+	{storeKeys, setInReader(settings{storeKeys: "true", "keys.format.class": s3Formats + "json.JsonFormat"})},
+	{"timestamp(3)", setInReader(settings{inMillis: "true"})},
+	{"or JsonFormat", setInReader(settings{"format.class": s3Formats + "json.JsonFormat"})},
 	{"has no body to send", setInReader(settings{
 		"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "tombstones",
 		"errors.deadletterqueue.topic.replication.factor": "1",

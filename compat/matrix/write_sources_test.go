@@ -1,6 +1,7 @@
 package matrix_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 
 	ct "ottla.dev/ottla/internal/test/changetest"
 	"ottla.dev/ottla/internal/test/testbed"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 const spoolDir = "com.github.jcustenborder.kafka.connect.spooldir.SpoolDir"
@@ -177,9 +179,12 @@ func writeMirror(r *recording) error {
 // awaitCopy waits for the number of records, because the table is already complete before the replay.
 func (r *recording) awaitCopy(original *recording) error {
 	return r.await(func() error {
+		if err := r.rejection(r.name); err != nil {
+			return wait.Stop(err)
+		}
 		log, err := r.consume()
 		if int64(len(log)) <= original.last {
-			return fmt.Errorf("the copy has %d records: %w, %w", len(log), err, r.rejection(r.name))
+			return errors.Join(fmt.Errorf("the copy has %d records", len(log)), err)
 		}
 		return nil
 	})
