@@ -115,6 +115,9 @@ func (s *sink) envelope(value *connect.Struct) (e event, ok bool, err error) {
 		case after == nil:
 			return event{partial: true}, false, nil
 		default:
+			if text, isText := after.(string); isText {
+				after = rowchange.DocumentJSON(text)
+			}
 			e.row = &connect.Struct{Schema: s.documentRow, Values: []any{after}}
 		}
 		e.op = s.op
