@@ -107,7 +107,9 @@ func (n notation) equal(kind ct.Kind, want string, got any) bool {
 	case ct.Bytes:
 		return isText && slices.Contains(hexReadings(text), want)
 	case ct.JSON, ct.Texts:
-		if isText {
+		if isText && kind == ct.Texts && strings.HasPrefix(text, "{") {
+			got = parseArray(text)
+		} else if isText {
 			got = parseJSON(text)
 		}
 		return reflect.DeepEqual(parseJSON(want), plainJSON(got))
@@ -247,6 +249,23 @@ func parseJSON(text string) (value any) {
 		return text
 	}
 	return value
+}
+
+var arrayElement = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|[^,{}]+`)
+
+// parseArray reads PostgreSQL's text of an array with one dimension.
+func parseArray(text string) (elements []any) {
+	for _, element := range arrayElement.FindAllString(text, -1) {
+		switch {
+		case element == "NULL":
+			elements = append(elements, nil)
+		case element[0] == '"':
+			elements = append(elements, parseJSON(element))
+		default:
+			elements = append(elements, element)
+		}
+	}
+	return elements
 }
 
 // plainJSON removes the wrappers of Extended JSON, and the null members that a target with one schema for all rows adds.

@@ -156,7 +156,9 @@ func (m *run) try(a attempt) (faults, error) {
 	}
 	m.reading <- struct{}{}
 	defer func() { <-m.reading }()
-	r := &reading{recording: recorded, reader: a.reader, target: m.newName(a.reader.name), remedy: a.ofReader}
+	r := &reading{
+		recording: recorded, reader: a.reader, target: m.newName(a.reader.name), remedy: a.ofReader, declared: a.declared,
+	}
 	got, err := a.reader.read(r)
 	if err != nil {
 		return nil, err

@@ -110,6 +110,7 @@ func TestJudgeFindsWrongValues(t *testing.T) {
 		{ct.Instant, "2037-10-25T00:30:00.123456Z", `"2037-10-25 02:30:00.123456+02"`, `"2037-10-25T00:30:00.123Z"`},
 		{ct.Interval, "P1M", `"1 mon"`, `"30 days"`},
 		{ct.Interval, "PT-1.5S", `"-00:00:01.5"`, `"00:00:01.5"`},
+		{ct.Texts, `["NULL",null]`, `"{\"NULL\",NULL}"`, `"{NULL,NULL}"`},
 		{ct.Texts, `["",null]`, `["",null]`, `["",""]`},
 	} {
 		n := notation{wire: true}

@@ -29,9 +29,10 @@ type reader struct {
 // A reading is one attempt of a reader at a recording.
 type reading struct {
 	*recording
-	reader *reader
-	target string   // unique, like the name of a recording
-	remedy settings // of the remedies for the reader
+	reader   *reader
+	target   string   // unique, like the name of a recording
+	remedy   settings // of the remedies for the reader
+	declared declaration
 }
 
 // durations are the kinds that Go and OpenSearch hold as numbers.
@@ -56,7 +57,7 @@ func readSQL(r *reading) ([]object, error) {
 	if f := r.writer.format; r.writer.shape == keyed || r.writer.shape == events && !f.hasTypes {
 		columns = postgresSQL.definition(r.table.Final().Columns)
 	}
-	if r.remedy[asText] != "" {
+	if r.declared == asText {
 		columns = strings.NewReplacer("double precision", "text", "numeric", "text").
 			Replace(postgresSQL.definition(r.table.Columns))
 	}
@@ -64,9 +65,9 @@ func readSQL(r *reading) ([]object, error) {
 		options = ", format = 'debezium'"
 	}
 	switch {
-	case r.sqlTable != "" && r.remedy == nil:
+	case r.sqlTable != "" && r.declared != asText:
 		table = r.sqlTable
-	case !r.hasEvents() && r.table.Name != ct.History().Name && r.remedy == nil: // no row is replaced
+	case !r.hasEvents() && r.table.Name != ct.History().Name && r.declared != asText: // no row is replaced
 		table = `"` + r.topic + `"`
 	default:
 		err := r.execSQL(fmt.Sprintf("CREATE TABLE %s %s WITH (topic = '%s'%s)", table, columns, r.topic, options))
@@ -125,7 +126,7 @@ type (
 func readApplication(r *reading) ([]object, error) {
 	switch r.table.Name {
 	case ct.Values().Name:
-		if r.remedy[inMillis] != "" {
+		if r.declared == inMillis {
 			return readStructs[millisRow](r)
 		}
 		return readStructs[valuesRow](r)

@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -163,7 +164,32 @@ func readAivenHTTP(r *reading) ([]object, error) {
 		settings{"http.url": r.api.url + r.target, "http.authorization.type": "none"}))
 }
 
+// textColumns returns the columns of a target table that holds as text what the records' own types cannot hold. The sink
+// adds the other columns.
+func (r *reading) textColumns() string {
+	kinds := []ct.Kind{ct.Numeric, ct.Interval}
+	switch {
+	case !r.writer.isEncoded:
+		kinds = append(kinds, ct.Decimal)
+	case !r.writer.format.hasTypes:
+		kinds = []ct.Kind{ct.Time, ct.Timestamp, ct.Instant, ct.Interval}
+	}
+	columns := "id bigint NOT NULL"
+	for _, c := range r.table.Columns {
+		if slices.Contains(kinds, c.Kind) {
+			columns += ", " + c.Name + " text"
+		}
+	}
+	return columns
+}
+
 func (r *reading) copyToPostgres(config settings) ([]object, error) {
+	if r.declared == asText {
+		statement := "CREATE TABLE " + r.target + " (" + r.textColumns() + ", PRIMARY KEY (id))"
+		if _, err := r.query("postgres", statement); err != nil {
+			return nil, err
+		}
+	}
 	err := r.runSink(r.typed, config, settings{
 		"connection.url":      "jdbc:postgresql://" + net.JoinHostPort(r.postgres.Host, r.postgres.Port) + "/postgres",
 		"connection.password": testbed.Password,
@@ -213,6 +239,12 @@ func readJDBC(r *reading) ([]object, error) {
 
 func readIceberg(r *reading) ([]object, error) {
 	table := testbed.IcebergTable{Name: "lake." + r.target, Catalog: settings{"uri": "http://" + r.at.Iceberg}}
+	if r.declared == asText {
+		statement := "CREATE SCHEMA IF NOT EXISTS lake.lake; CREATE TABLE {table} (" + r.textColumns() + ")"
+		if _, err := r.askDuckDB(table, statement); err != nil {
+			return nil, err
+		}
+	}
 	args := []string{"topic", "table", r.topic, "--table", table.Name, "--commit-interval", "200ms", "--no-wait"}
 	if _, err := r.ottla("", append(args, flagsOf("--set", r.remedy)...)...); err != nil {
 		return nil, err

@@ -13,6 +13,7 @@ type attempt struct {
 	reader             *reader
 	table              ct.Table
 	ofWriter, ofReader settings
+	declared           declaration
 	followed           []string
 }
 
@@ -23,10 +24,12 @@ type remedy struct {
 	apply func(a *attempt) bool
 }
 
-// These settings change what a user declares in SQL or in Go.
+// A declaration is how a user declares the columns of a table or a struct after a rejection.
+type declaration int
+
 const (
-	asText   = "floats and numerics as text"
-	inMillis = "times in milliseconds"
+	asText   declaration = iota + 1 // the columns whose values the usual types cannot hold
+	inMillis                        // times and timestamps
 )
 
 const transforms = "org.apache.kafka.connect.transforms."
@@ -36,10 +39,15 @@ var remedies = []remedy{
 	{"optional.for.nullables", setInWriter(settings{"value.converter.optional.for.nullables": "true"})},
 	{"decimal.handling.mode", setInWriter(settings{"decimal.handling.mode": "string"})},
 	{"use a converter that has schemas", writeSchemas},
-	{"declare it as text", setInReader(settings{asText: "true"})},
+	{"declare it as text", declare(asText)},
+	{"csv.escape.char=0", setInWriter(settings{"csv.escape.char": "0"})},
+	{"pk.fields must name", setInReader(settings{"pk.fields": ct.ID})},
+	{"key.fields must name", setInReader(settings{"primary.key.fields": ct.ID})},
+	{"give the column a type that holds it, such as text", declare(asText)},
+	{"use a table in which it is a string", declare(asText)},
 	{"ottla.collection.drop.handling.mode", setInReader(settings{"ottla.collection.drop.handling.mode": "truncate"})},
 	{storeKeys, setInReader(settings{storeKeys: "true", "keys.format.class": s3Formats + "json.JsonFormat"})},
-	{"timestamp(3)", setInReader(settings{inMillis: "true"})},
+	{"timestamp(3)", declare(inMillis)},
 	{"or JsonFormat", setInReader(settings{"format.class": s3Formats + "json.JsonFormat"})},
 	{"has no body to send", setInReader(settings{
 		"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "tombstones",
@@ -75,6 +83,13 @@ func setInWriter(s settings) func(*attempt) bool {
 func setInReader(s settings) func(*attempt) bool {
 	return func(a *attempt) bool {
 		a.ofReader = merged(a.ofReader, s)
+		return true
+	}
+}
+
+func declare(d declaration) func(*attempt) bool {
+	return func(a *attempt) bool {
+		a.declared = d
 		return true
 	}
 }
