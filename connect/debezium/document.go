@@ -120,7 +120,7 @@ func (t *documentUnwrapper) Apply(r *connect.Record, from *connect.Origin) (bool
 		return false, nil
 	}
 	key, _ := r.Key.(*connect.Struct)
-	if key == nil || !strings.HasSuffix(key.Schema.Name, ".Key") || event == nil && r.Value != nil {
+	if key == nil || !strings.HasSuffix("."+key.Schema.Name, ".Key") || event == nil && r.Value != nil {
 		return true, nil
 	}
 	text, _ := key.Get("id").(string)

@@ -25,6 +25,7 @@ func copyConfig() properties {
 func TestCopies(t *testing.T) {
 	scenarios(t, mongobed.Start(t, 1), map[string]func(*database){
 		"pairs":     eachSourceGivesAnEqualCopy,
+		"numbers":   longNumbersKeepTheirDigits,
 		"repeated":  repeatedRecordsAddNoDocuments,
 		"tables":    capturedTablesAreCopied,
 		"unmatched": anIDOutsideTheKeyIsRejected,
@@ -75,6 +76,14 @@ func eachSourceGivesAnEqualCopy(d *database) {
 	d.check(d.collection("c").Drop(d.Context()))
 	d.insert("c", "{_id: 2, again: true}")
 	expectEqual("the drop")
+}
+
+func longNumbersKeepTheirDigits(d *database) {
+	_, err := d.put(nil,
+		values("{_id: 1, a: 1.123456789012345678, b: 0.10000000000000001, c: 18446744073709551615}")...)
+	d.check(err)
+	d.expectDocuments("c", `{"_id": 1, "a": {"$numberDecimal": "1.123456789012345678"}, "b": 0.1, `+
+		`"c": {"$numberDecimal": "18446744073709551615"}}`)
 }
 
 func repeatedRecordsAddNoDocuments(d *database) {

@@ -3,6 +3,7 @@ package opensearch
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -183,12 +184,18 @@ func withoutOwnID(doc connect.Map, key any) connect.Map {
 	return slices.Delete(slices.Clone(doc), i, i+1)
 }
 
+// isDocumentKey reports whether a key is one of the MongoDB source.
+func isDocumentKey(key any) bool {
+	text, _ := key.(string)
+	members, _ := key.(connect.Map)
+	_, hasID := members.Get(idField)
+	return hasID || strings.HasPrefix(text, `{"_id"`)
+}
+
 // sourceDocument returns the document for a record of the MongoDB source, whose key has the _id and whose value is
 // Extended JSON, parsed or not. It returns any other value as it is.
 func sourceDocument(key, value any) (any, error) {
-	keyText, _ := key.(string)
-	members, _ := key.(connect.Map)
-	if _, hasID := members.Get(idField); !hasID && !strings.HasPrefix(keyText, `{"_id"`) {
+	if !isDocumentKey(key) {
 		return value, nil
 	}
 	switch v := value.(type) {
@@ -221,9 +228,29 @@ func plainDocument(text string) (any, error) {
 }
 
 func plainJSON(doc bson.D) ([]byte, error) {
-	raw, err := bson.Marshal(bsondoc.Remove(doc, idField))
+	raw, err := bson.Marshal(withFiniteNumbers(bsondoc.Remove(doc, idField)))
 	if err != nil {
 		return nil, err
 	}
 	return []byte(bsondoc.Format{Mode: bsondoc.Simplified, Compact: true}.Document(raw)), nil
+}
+
+// withFiniteNumbers replaces NaN and the infinities in place with their names, because their wrappers would be objects
+// in a numeric field.
+func withFiniteNumbers(value any) any {
+	switch v := value.(type) {
+	case float64:
+		if math.IsNaN(v) || math.IsInf(v, 0) {
+			return convert.ToString(v)
+		}
+	case bson.D:
+		for i := range v {
+			v[i].Value = withFiniteNumbers(v[i].Value)
+		}
+	case bson.A:
+		for i := range v {
+			v[i] = withFiniteNumbers(v[i])
+		}
+	}
+	return value
 }

@@ -263,8 +263,9 @@ func (c *cluster) isDefined(mapping object) bool {
 }
 
 // preferDoubles makes a new index map fractions as doubles. Dynamic mapping chooses a float, which has seven digits and
-// rejects 1e39. It does nothing if the user may not read or put mappings.
-func (c *cluster) preferDoubles(ctx context.Context, name string) error {
+// rejects 1e39. For the copy of a database, numeric fields also tolerate text such as NaN, as with mapper.tolerates. It
+// does nothing if the user may not read or put mappings.
+func (c *cluster) preferDoubles(ctx context.Context, name string, isCopy bool) error {
 	mappings, isComplete, err := c.readMappings(ctx, name)
 	if errors.As(err, new(refusal)) {
 		return nil
@@ -272,9 +273,16 @@ func (c *cluster) preferDoubles(ctx context.Context, name string) error {
 	if err != nil || !isComplete || len(mappings) == 0 || slices.ContainsFunc(mappings, c.isDefined) {
 		return err
 	}
-	doubles := object{"match_mapping_type": "double", "mapping": object{"type": "double"}}
-	templates := object{"dynamic_templates": []object{{"ottla_doubles": doubles}}}
-	_, err = c.call(ctx, http.MethodPut, "/"+url.PathEscape(name)+"/_mapping", templates)
+	kinds := []string{"double"}
+	if isCopy {
+		kinds = append(kinds, "long")
+	}
+	var templates []object
+	for _, kind := range kinds {
+		mapping := object{"type": kind, "ignore_malformed": isCopy}
+		templates = append(templates, object{"ottla_" + kind: object{"match_mapping_type": kind, "mapping": mapping}})
+	}
+	_, err = c.call(ctx, http.MethodPut, "/"+url.PathEscape(name)+"/_mapping", object{"dynamic_templates": templates})
 	return err
 }
 

@@ -101,7 +101,7 @@ func (s *sink) prepareIndex(ctx context.Context, r *connect.SinkRecord, t *topic
 	}
 	isDynamic := !t.mapped || t.ignoreSchema
 	if isDynamic && !t.hasDoubles && e.op == change.Upsert && t.conversion.mode != logical.Off {
-		if err := s.preferDoubles(ctx, t.index); err != nil {
+		if err := s.preferDoubles(ctx, t.index, t.probed || isDocumentKey(r.Key)); err != nil {
 			return false, fmt.Errorf("cannot prepare the mapping of index %s: %w", t.index, err)
 		}
 		t.hasDoubles = true

@@ -20,8 +20,10 @@ const maxDepth = 256
 // ParseValue parses Extended JSON of any version, with the additions of the MongoDB shell: names
 // without quotes, single quotes, optional commas, /patterns/ and calls such as ObjectId("…").
 // Objects become bson.D and arrays bson.A. An error has a position, but none of the text.
-func ParseValue(text string) (any, error) {
-	p := parser{rest: text}
+func ParseValue(text string) (any, error) { return parseValue(text, nil) }
+
+func parseValue(text string, long func(string) any) (any, error) {
+	p := parser{rest: text, long: long}
 	v, err := p.value(0)
 	if err == nil && p.more() {
 		err = errors.New("unexpected text after the value")
@@ -33,8 +35,12 @@ func ParseValue(text string) (any, error) {
 }
 
 // Parse is ParseValue for a document.
-func Parse(text string) (bson.D, error) {
-	v, err := ParseValue(text)
+func Parse(text string) (bson.D, error) { return ParseLong(text, nil) }
+
+// ParseLong is Parse for text whose numbers may have more digits than a double or an int64. If long is not nil, it gets
+// each literal of that length, and returns its value, or nil to leave it to the parser.
+func ParseLong(text string, long func(literal string) any) (bson.D, error) {
+	v, err := parseValue(text, long)
 	doc, ok := v.(bson.D)
 	if err == nil && !ok {
 		err = errors.New("invalid JSON: it must be an object")
@@ -85,7 +91,13 @@ func CheckList(text string) error {
 	return err
 }
 
-type parser struct{ rest string }
+// doubleDigits is the number of digits that a double always keeps.
+const doubleDigits = 15
+
+type parser struct {
+	rest string
+	long func(literal string) any
+}
 
 // more skips white space and reports whether text remains.
 func (p *parser) more() bool {
@@ -120,6 +132,11 @@ func (p *parser) value(depth int) (any, error) {
 	word := p.word()
 	if word == "new" {
 		word = p.word()
+	}
+	if p.long != nil && len(word) > doubleDigits {
+		if v := p.long(word); v != nil {
+			return v, nil
+		}
 	}
 	if !p.take('(') {
 		return literal(word)

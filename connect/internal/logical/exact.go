@@ -17,7 +17,7 @@ func (c *Converter) exact(f exactvalue.Field) (any, error) {
 	kind := KindOf(f.Schema)
 	isNumber := kind == Decimal || kind == VariableDecimal
 	// Equal keys must give one ID, however they were written.
-	if f.Equivalent && (f.Path[0] == change.InKey || !isNumber) {
+	if f.Equivalent && (f.Path[0] == change.InKey || !isNumber && kind != Span) {
 		return f.StandIn, nil
 	}
 	if isNumber {

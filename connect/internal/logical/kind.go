@@ -56,6 +56,8 @@ func KindOf(s *connect.Schema) Kind {
 	}
 }
 
+const microsPerDay = int64(24 * time.Hour / time.Microsecond)
+
 var errMismatch = errors.New("the value does not match its schema")
 
 // leaf returns the conversion for the values of a logical type.
@@ -80,6 +82,10 @@ func (c *Converter) leaf(s *connect.Schema) func(any) (any, error) {
 		switch {
 		case err != nil:
 			return nil, err
+		case converted.Kind == value.Interval: // 100 hours are not 4 days and 4 hours, because days differ in length
+			_, days, micros := converted.Parts()
+			converted, err = value.MakeInterval(0, 0, days*microsPerDay+micros)
+			return string(value.AppendText(nil, converted)), err
 		case isNative && converted.Kind != value.Text:
 			return converted.Time(), nil
 		case converted.Kind != value.Timestamp:
@@ -121,15 +127,18 @@ func bits(s *connect.Schema) func(any) (any, error) {
 	}
 }
 
-// AsDouble returns the double that a number in JSON without a schema stands for, if it has the 17 significant digits
-// with which C prints one, as in 0.10000000000000001.
+// AsDouble returns the double that a number in JSON without a schema stands for, if it is written as programs print a
+// double: with the fewest digits, or with 17 as in C's 0.10000000000000001.
 func AsDouble(d connect.Decimal) (_ float64, isDouble bool) {
-	const fractionDigits = 16
 	f, _ := strconv.ParseFloat(d.String(), 64) // an infinity is not printed as a decimal
-	printed, err := connect.ParseDecimal(strconv.FormatFloat(f, 'e', fractionDigits, 64))
-	if err != nil {
-		return 0, false
+	for _, fractionDigits := range []int{-1, 16} {
+		printed, err := connect.ParseDecimal(strconv.FormatFloat(f, 'e', fractionDigits, 64))
+		if err != nil {
+			break
+		}
+		if printed, isExact := printed.Rescale(d.Scale); isExact && printed.Unscaled.Cmp(d.Unscaled) == 0 {
+			return f, true
+		}
 	}
-	printed, isExact := printed.Rescale(d.Scale)
-	return f, isExact && printed.Unscaled.Cmp(d.Unscaled) == 0
+	return 0, false
 }

@@ -41,7 +41,7 @@ func TestEachLogicalTypeIsReadableWithoutItsSchema(t *testing.T) {
 		{of(connect.TypeString, "time.ZonedTimestamp"), "2026-11-01T10:00:00Z", `"2026-11-01T10:00:00Z"`},
 		{of(connect.TypeInt32, "time.Time"), int32(1000), `"00:00:01"`},
 		{of(connect.TypeInt64, "time.MicroTime"), int64(1), `"00:00:00.000001"`},
-		{of(connect.TypeInt64, "time.MicroDuration"), int64(90_000_000_000), `"1 day 01:00:00"`},
+		{of(connect.TypeInt64, "time.MicroDuration"), int64(90_000_000_000), `"25:00:00"`},
 		{of(connect.TypeInt32, "time.Year"), int32(2027), `2027`},
 		{bits, []byte{5}, `"0101"`},
 		{

@@ -3,6 +3,8 @@ package sink
 import (
 	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
@@ -68,7 +70,7 @@ func (p *part) document() (_ bson.D, err error) {
 	switch data := p.data.(type) {
 	case nil:
 	case string:
-		doc, err = bsondoc.Parse(data)
+		doc, err = bsondoc.ParseLong(data, longNumber)
 	case []byte:
 		if bson.Raw(data).Validate() != nil || bson.Unmarshal(data, &doc) != nil {
 			err = errors.New("its bytes are not BSON; for JSON, use StringConverter or JsonConverter")
@@ -166,10 +168,29 @@ func (p *part) decimal(d connect.Decimal) any {
 			return f
 		}
 	}
+	return exactDecimal(d)
+}
+
+func exactDecimal(d connect.Decimal) any {
 	if decimal, fits := bson.ParseDecimal128FromBigInt(d.Unscaled, -d.Scale); fits {
 		return decimal
 	}
 	return d.String() // MongoDB's numbers have at most 34 digits
+}
+
+// longNumber returns the value for a number in JSON text that an int64 or a double would change, and otherwise nil.
+func longNumber(literal string) any {
+	if _, err := strconv.ParseInt(literal, 10, 64); err == nil {
+		return nil
+	}
+	d, err := connect.ParseDecimal(literal)
+	if err != nil {
+		return nil
+	}
+	if _, isDouble := logical.AsDouble(d); isDouble && strings.ContainsAny(literal, ".eE") {
+		return nil
+	}
+	return exactDecimal(d)
 }
 
 // mapDocuments calls apply for a value if it is a document, or to the documents in it if it is
