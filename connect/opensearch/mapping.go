@@ -28,7 +28,6 @@ type mapper struct {
 	// tolerates lets numeric and date fields keep the values of a database that the index cannot order, such as NaN and
 	// infinity. They are then only in the document's source.
 	tolerates    bool
-	toleratesNaN bool                    // the same for floats alone
 	converts     func(logical.Kind) bool // reports whether the values of a kind are converted; may be nil
 	fields       int
 	defaultBytes int
@@ -97,8 +96,7 @@ func (m *mapper) scalarMapping(s *connect.Schema) object {
 		kind = "long"
 	}
 	mapping := object{"type": kind}
-	isFloat := s.Type == connect.TypeFloat32 || s.Type == connect.TypeFloat64
-	if m.toleratesNaN && isFloat || m.tolerates && (isFloat || kind == "double" || kind == "date") {
+	if m.tolerates && (kind == "double" || kind == "float" || kind == "date") {
 		mapping["ignore_malformed"] = true
 	}
 	if s.Default != nil && !s.Optional && kind != "binary" { // a search must not find a null as its default

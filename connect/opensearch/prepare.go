@@ -125,14 +125,12 @@ func (s *sink) mappingsFor(ctx context.Context, r *connect.SinkRecord, t *topic,
 	if isEnvelope {
 		schema = schema.Fields[schema.Index("after")].Schema
 	}
-	isRow := isEnvelope || r.KeySchema != nil && change.IsRowSchema(r.KeySchema.Name, schema.Name)
 	mappings, err := s.createMapping(ctx, t.index, schema, mapper{
 		compact: s.cfg.Bool("compact.map.entries"),
 		// A migration can widen a column, but a mapping never changes. Other records keep the Java connector's types.
-		widens:       isEnvelope,
-		tolerates:    isRow,
-		toleratesNaN: t.conversion.mode != logical.Off,
-		converts:     func(kind logical.Kind) bool { return t.conversion.wants(kind, isEnvelope) },
+		widens:    isEnvelope,
+		tolerates: t.conversion.mode != logical.Off,
+		converts:  func(kind logical.Kind) bool { return t.conversion.wants(kind, isEnvelope) },
 	})
 	if err != nil {
 		return nil, fmt.Errorf(

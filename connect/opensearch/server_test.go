@@ -117,12 +117,12 @@ func mappings(s server) {
 	open(s.T, confluent, s.URL).put(typed("typed"), typed("own"))
 	equal(s.T, s.documents("typed")["k"], typedDocument)
 	equal(s.T, s.get("/typed/_mapping"),
-		`{"typed":{"mappings":{"properties":{"b":{"type":"binary"},"day":{"type":"date"},"dec":{"type":"double"},`+
-			`"f32":{"type":"float","ignore_malformed":true},`+
+		`{"typed":{"mappings":{"properties":{"b":{"type":"binary"},"day":{"type":"date","ignore_malformed":true},`+
+			`"dec":{"type":"double","ignore_malformed":true},"f32":{"type":"float","ignore_malformed":true},`+
 			`"i16":{"type":"short"},"i8":{"type":"byte"},"ids":{"properties":{"key":{"type":"integer"},`+
 			`"value":{"type":"double","ignore_malformed":true}}},"list":{"type":"boolean"},`+
 			`"names":{"properties":{"k":{"type":"long"}}},"s":{"type":"text","fields":{"keyword":{"type":"keyword",`+
-			`"ignore_above":256}}},"ts":{"type":"date"}}}}}`)
+			`"ignore_above":256}}},"ts":{"type":"date","ignore_malformed":true}}}}}`)
 	contains(s.T, s.get("/typed/_count?q=day:2022-01-08"), `"count":1`)
 	contains(s.T, s.get("/own/_mapping"), `"s":{"type":"keyword"}`, `"i8":{"type":"long"}`)
 }
