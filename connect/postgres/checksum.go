@@ -62,7 +62,7 @@ func parseChecksums(text string) (c checksums, err error) {
 	return c, nil
 }
 
-// hash hashes the names of the key columns, and the names and values of the row's captured columns. Offsets store sums
+// hash hashes the names of the key columns, and the names and values of the row's sent columns. Offsets store sums
 // of these hashes, so neither the input nor the function (XXH64) may change.
 func (t *table) hash(row *tuple) uint64 {
 	var h xxhash.Digest
@@ -77,7 +77,7 @@ func (t *table) hash(row *tuple) uint64 {
 	}
 	var length [8]byte
 	for i := range t.columns {
-		if value := row.values[i]; value != nil && t.columns[i].decode != nil {
+		if value := row.values[i]; value != nil && t.columns[i].decode != nil && !t.relation.columns[i].computed {
 			writeName(i)
 			binary.BigEndian.PutUint64(length[:], uint64(len(value)))
 			_, _ = h.Write(length[:])

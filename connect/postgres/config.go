@@ -275,6 +275,7 @@ func recordProperties() connect.ConfigDef {
 				"If this is not set, it is true unless `" + unknownsProperty + "` is set.",
 			UnsetDiffers: true,
 		},
+		generatedColumnsProperty(),
 		{
 			Name:    verbatimProperty,
 			Type:    connect.PropertyBoolean,

@@ -111,7 +111,7 @@ func earlierDefaults() []connect.EarlierDefault {
 	return append(
 		cdc.EarlierDefaults(), keystore.EarlierTLS("database.sslmode", "prefer", func(cfg connect.Config) bool {
 			return !statesTLS(cfg) && keystore.MayBePublic(cfg.String("database.hostname"))
-		}), earlierUnknowns(),
+		}), earlierUnknowns(), earlierGenerated(),
 	)
 }
 

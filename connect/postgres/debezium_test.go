@@ -81,6 +81,7 @@ func compareRecords(t *testing.T, pg *testbed.Postgres, java, ours side) {
 				settings["ottla.divergence.handling.mode"] = "warn"
 				settings[autocreateProperty] = "all_tables"
 				settings[unknownsAsTextProperty] = "false"
+				settings[generatedProperty] = "omit"
 				settings["value.converter"] = "org.apache.kafka.connect.json.JsonConverter"
 				settings["value.converter.replace.null.with.default"] = "true"
 			}

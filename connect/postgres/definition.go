@@ -45,6 +45,7 @@ type relation struct {
 	hasUniqueIndex bool // even if it gives no key
 	// keyProblem is why the key of the records lacks a column, if it does.
 	keyProblem error
+	generator  generator // in the stream
 }
 
 // attribute is a column of a table.
@@ -60,6 +61,10 @@ type attribute struct {
 	inIdentity bool
 	labels     []string // of an enum, as seen in rows
 	columnHistory
+
+	sqlType  string // with its collation
+	inputs   []int  // see generatedInputs
+	computed bool   // the publication leaves it out, but the records have it; see generated.go
 }
 
 // column returns the position of a column, or -1.
@@ -103,7 +108,8 @@ const columnsQuery = `SELECT attrelid, attname, attnum, atttypid, atttypmod, att
 			HAVING min(missing) = max(missing)) END,
 		a.xmin::text::int8, atthasmissing, atthasdef OR attidentity <> '', (SELECT relfilenode FROM pg_class WHERE oid = attrelid),
 		CASE WHEN t.oid >= 16384 THEN array(SELECT oid FROM pg_enum WHERE enumtypid IN (t.oid, typelem, typbasetype) ORDER BY oid) END,
-		CASE WHEN t.oid >= 16384 THEN array(SELECT enumlabel::text FROM pg_enum WHERE enumtypid IN (t.oid, typelem, typbasetype) ORDER BY oid) END
+		CASE WHEN t.oid >= 16384 THEN array(SELECT enumlabel::text FROM pg_enum WHERE enumtypid IN (t.oid, typelem, typbasetype) ORDER BY oid) END,
+		` + typeWithCollation + `, ` + generatedInputs + `
 	FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
 	WHERE attrelid = ANY ($1) AND attnum > 0 AND NOT attisdropped ORDER BY attrelid, attnum`
 
@@ -129,6 +135,7 @@ func describeAll(ctx context.Context, conn *pgx.Conn, oids []uint32, defaults bo
 	fields := []any{
 		&oid, &a.name, &a.number, &a.typ, &a.typmod, &a.notNull, &a.generated, &a.expression,
 		&a.altered, &a.missing, &a.xid, &a.hasMissing, &a.hasDefault, &file, &a.labelOIDs, &a.labelNames,
+		&a.sqlType, &a.inputs,
 	}
 	_, err := pgx.ForEachRow(rows, fields, func() error {
 		all[oid] = relation{oid: oid, file: file, columns: append(all[oid].columns, a)}
@@ -214,6 +221,7 @@ func (t *task) restrict(ctx context.Context, conn *pgx.Conn, r *relation) error 
 		a := &r.columns[i]
 		if hasList {
 			a.unsent = !slices.Contains(list, a.name)
+			a.inputs = nil // the list decides about generated columns too
 		} else {
 			a.unsent = a.generated == generatedVirtual || a.generated == generatedStored && !sendsStored
 		}

@@ -336,6 +336,7 @@ func (r *review) generatedColumns() {
 					Message:  unsentKeyError(t.id, a.name).Error(),
 					Warning:  r.server.slot.exists || !r.FailsAt(cdc.StaleRows),
 				})
+			case r.computes(t.id, definition, a):
 			case r.IncludesColumn(t.id, a.name) && !r.server.listed[t.oid].hasColumns:
 				omitted = append(omitted, t.id.String()+"."+a.name)
 			}
@@ -343,8 +344,9 @@ func (r *review) generatedColumns() {
 	}
 	if omitted != nil {
 		r.warn("column.exclude.list",
-			"records lack the generated columns %s, because only PostgreSQL 18 and later send their changes, if they are "+
-				"STORED and the publication has publish_generated_columns = stored; add them to column.exclude.list",
+			"records lack the generated columns %s, which the server does not send; with "+generatedProperty+"=compute, "+
+				"the connector computes those that are STORED and use no domain, function of your own or hidden "+
+				"column; add the others to column.exclude.list",
 			human.List(omitted, maxListed))
 	}
 }

@@ -74,6 +74,7 @@ func TestMigrations(t *testing.T) {
 		"unknown_key":        unknownKey,
 		"renamed_override":   renamedOverride,
 		"unique_indexes":     uniqueIndexes,
+		"computed":           computedColumns,
 		"generated_column":   generatedColumn,
 		"generated_key":      generatedKey,
 		"column_list":        columnList,
@@ -433,6 +434,7 @@ func generatedColumn(d *database) {
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, n int, total int GENERATED ALWAYS AS (n * 10) STORED); INSERT INTO t VALUES (1, 1)")
 	want := []string{"t r [1, 1, 10] last", "t u [1, 5, 50]"}
 	if d.version < 18 {
+		d.config[generatedProperty] = "omit"
 		want = []string{"t r [1, 1] last", "t u [1, 5]"}
 		d.problem(true, "records lack the generated columns public.t.total")
 	}

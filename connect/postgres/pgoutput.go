@@ -102,7 +102,8 @@ func operation(kind byte) (cdc.Op, string) {
 
 // rows reads the rows of a change, which have n columns, into the two buffers. before or after is nil if the change
 // has no such row. part is the kind of the first: K for the old key, O for the old row, and N for the new row.
-func (r *reader) rows(op cdc.Op, n int, oldBuffer, newBuffer *tuple) (part byte, before, after *tuple) {
+func (r *reader) rows(op cdc.Op, t *table, oldBuffer, newBuffer *tuple) (part byte, before, after *tuple) {
+	n := len(t.columns) - len(t.relation.generator.results)
 	if part = r.byte(); part != 'N' {
 		before = oldBuffer
 		r.tuple(before, n)
@@ -117,6 +118,8 @@ func (r *reader) rows(op cdc.Op, n int, oldBuffer, newBuffer *tuple) (part byte,
 			after.fill(before)
 		}
 	}
+	t.relation.generator.widen(before)
+	t.relation.generator.widen(after)
 	return part, before, after
 }
 

@@ -33,7 +33,10 @@ import (
 //   - A null that was written before its column became NOT NULL stays null, in an optional field.
 //   - Streamed values of the type name, and the placeholder of a bytea in base64, are not null.
 //   - An array of a domain is an array of its base type. Debezium treats it as an unknown type.
-//   - An array of bit is left out with a warning. Debezium has a field for it that is always null.
+//   - An array of bit is text. Debezium has a field for it that is always null.
+//   - Columns of unknown types and generated columns are captured, unless the config says otherwise.
+//   - A record with a value that its field cannot hold has the header __ottla.exact. In a NOT NULL column without a
+//     default, where Debezium fails, the field has a zero.
 //   - Logical messages are counted as "message" in the END record of a transaction.
 //   - An incremental snapshot adds no rows to the signaling table, and does not continue after a move to or from
 //     Debezium.

@@ -102,7 +102,7 @@ func (s *stream) firstChange(ctx context.Context, oid uint32) (*table, error) {
 		s.reported = time.Time{}
 	}
 	s.noteColumns(ctx, sent, sources.current)
-	return s.newTable(ctx, rel)
+	return s.newTable(ctx, s.addComputed(rel, sources.current))
 }
 
 // keyForTopicMap returns the key to record in the topic map for a change. An incomplete key is not recorded if a better

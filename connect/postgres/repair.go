@@ -382,7 +382,7 @@ func (s repairSource) Truncate(ctx context.Context, id cdc.TableID) error {
 		return err
 	}
 	current.id = id
-	t, err := s.newTable(ctx, current)
+	t, err := s.newTable(ctx, s.withComputed(current))
 	if cdc.IsTableError(err) {
 		return nil // reading the table will report the same error
 	} else if err != nil {

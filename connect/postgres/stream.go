@@ -308,7 +308,7 @@ func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
 	if t == nil {
 		return err
 	}
-	part, before, after := r.rows(op, len(t.columns), &s.before, &s.after)
+	part, before, after := r.rows(op, t, &s.before, &s.after)
 	if err := r.check(); err != nil {
 		return err
 	}
@@ -327,7 +327,7 @@ func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
 	if op == cdc.Create && done != cdc.StepLast && s.isSignalTable(t.ID) {
 		err = s.signal(ctx, t.ID, after.values)
 	} else if s.incremental.lacks(t, s.current.xid) {
-		s.incremental.apply(t.relation, op, before, after)
+		err = s.applyToChunk(ctx, t, op, before, after)
 	}
 	if err != nil || s.Skips(op) {
 		return err
@@ -361,6 +361,9 @@ func (s *stream) emitRow(ctx context.Context, t *table, part byte, before, after
 		s.completeRow(ctx, t, before, after)
 	default:
 		c.NeedsHistory = s.stopsCompaction
+	}
+	if err := s.generateChange(ctx, t, part, before, after); err != nil {
+		return err
 	}
 	// Check the schema only against whole rows. An old key has null in all other columns.
 	if part == 'O' {

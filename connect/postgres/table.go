@@ -57,7 +57,7 @@ func (t *task) snapshotTable(ctx context.Context, rel relation) (*table, error) 
 	if err := t.checkKey(rel); err != nil {
 		return nil, err
 	}
-	return t.newTable(ctx, rel)
+	return t.newTable(ctx, t.withComputed(rel))
 }
 
 func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
@@ -84,7 +84,11 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		if err != nil {
 			return nil, err
 		}
+		if a.computed {
+			a.expression = "" // it is no default
+		}
 		described[i], result.columns[i] = t.types.column(a, typ, rel.streamed)
+		described[i].Absent = a.computed
 		if schema := described[i].Schema; schema != nil {
 			result.columns[i].fallback = schema.Default
 		}

@@ -207,7 +207,7 @@ func (s *stream) changesAhead(t *table, current rowChange) (changes []rowChange,
 				continue
 			}
 			op, _ := operation(kind)
-			_, old, row := r.rows(op, len(t.columns), &before, &after)
+			_, old, row := r.rows(op, t, &before, &after)
 			c := t.rowChange(op, old, row)
 			if r.invalid || c.old+c.key == "" {
 				return changes, false

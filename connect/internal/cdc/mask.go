@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"hash"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf16"
@@ -35,6 +36,12 @@ type mask struct {
 	newHash    func() hash.Hash
 	salt       string
 	serialized bool // the hash covers Java's serialization of the string, not its UTF-8
+}
+
+// MasksColumn reports whether a mask hides the values of a column. A truncation does not count.
+func (s *Settings) MasksColumn(id TableID, column string) bool {
+	name := id.String() + "." + column
+	return slices.ContainsFunc(s.masks, func(m mask) bool { return !m.truncate && m.columns.Match(name) })
 }
 
 // parseMask parses a property's name. ok reports whether the property is a mask, even if it is invalid.

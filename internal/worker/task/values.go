@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/internal/text/secret"
 )
 
@@ -28,6 +29,8 @@ func appendTexts(texts []string, v any, depth int) []string {
 		return append(texts, v)
 	case []byte:
 		return append(texts, string(v))
+	case exactvalue.Value:
+		return appendTexts(append(texts, v.Text), v.StandIn, depth+1)
 	case int16, int32, int64, float32, connect.Decimal:
 		return append(texts, fmt.Sprint(v))
 	case float64:
