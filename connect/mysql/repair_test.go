@@ -443,7 +443,8 @@ func suspendsAtInexactValues(p *pipeline) {
 		"DELETE FROM good WHERE id = 1")
 	p.awaitEqual("good")
 	p.awaitTables("inexact.a_zero suspended", "inexact.c_null suspended", "inexact.d_row suspended")
-	if len(p.rows) != 2 { // good and b_wide
+	// b_wide has an exact value. The consumer may not have found its topic yet.
+	if p.rows["a_zero"] != nil || p.rows["c_null"] != nil || p.rows["d_row"] != nil {
 		p.Errorf("the topics have %v", p.rows)
 	}
 
