@@ -44,7 +44,7 @@ import (
 //	any column        string, which also holds NaN, infinity, and an interval with months
 //
 // A value that does not fit its field exactly goes to the [streams.ErrorPolicy]. That includes NULL, unless the field can
-// be nil, and a column that the record's schema lacks. With the tag option omitempty or omitzero, both give the zero value.
+// be nil, and a column that the record's schema lacks. With the tag option omitzero or omitempty, both give the zero value.
 //
 // JSON without a schema has times as numbers of different units. The tag sql then states the column's type, as CREATE
 // TABLE would: `sql:"date"`, `sql:"timestamp(3)"`.
@@ -249,7 +249,7 @@ func (r *rowReader) cells(row value.Row) (cells []string, first error) {
 		case err != nil:
 		case v.IsNull() && !f.optional && r.reader.Lacks(f.column):
 			err = errors.New("the record has no such column; if it was added, renamed or dropped, give the field the " +
-				"tag option omitempty")
+				"tag option omitzero or omitempty")
 		default:
 			r.buf, err = r.converter.appendField(r.buf[:0], v, f.goField)
 			cells[i] = string(r.buf)

@@ -104,7 +104,7 @@ func (c *converter) appendField(dst []byte, v value.Value, f goField) ([]byte, e
 		return append(dst, "null"...), nil
 	}
 	if v.IsNull() {
-		return dst, fmt.Errorf("NULL does not fit %v; use a pointer, or the tag option omitempty", f.typ)
+		return dst, fmt.Errorf("NULL does not fit %v; use a pointer, or the tag option omitzero or omitempty", f.typ)
 	}
 	t := f.typ
 	for t.Kind() == reflect.Pointer {

@@ -500,13 +500,14 @@ func TestRowsOnACluster(t *testing.T) {
 	defer client.Close()
 	admin := kadm.NewClient(client)
 	must(admin.CreateTopics(t.Context(), 3, 1, nil, "t", "clicks"))
+	at := time.Now().Add(-time.Minute)
 	produce := func(topic string, r orderRecord) *kgo.Record {
-		record := &kgo.Record{Topic: topic, Key: []byte(r.Key), Value: []byte(r.Value.Currency)}
+		at = at.Add(time.Second)
+		record := &kgo.Record{Topic: topic, Key: []byte(r.Key), Value: []byte(r.Value.Currency), Timestamp: at}
 		return must(client.ProduceSync(t.Context(), record).First())
 	}
 	first := produce("t", event("c", "a", 1, "large"))
 	produce("t", event("u", "a", 2, unchanged))
-	time.Sleep(2 * time.Millisecond) // the click needs a later timestamp
 	produce("clicks", raw("a", `{"total":10}`))
 
 	run := func(id string, global bool, opts ...Option) (got []order, _ error) {

@@ -71,12 +71,13 @@ const faultMark = "!"
 // Fault returns the cell of a value that does not fit its field.
 func Fault(cause error) string { return faultMark + cause.Error() }
 
-// AppendObject appends the cells that have values as a JSON object.
+// AppendObject appends the cells that have values as a JSON object. It omits NULL, which a json.RawMessage would
+// take for a document.
 func AppendObject(dst []byte, columns, cells []string) []byte {
 	dst = append(dst, '{')
 	start := len(dst)
 	for i, cell := range cells {
-		if cell == Unchanged || strings.HasPrefix(cell, faultMark) {
+		if cell == Unchanged || cell == null || strings.HasPrefix(cell, faultMark) {
 			continue
 		}
 		if len(dst) > start {
