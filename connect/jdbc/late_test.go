@@ -1,6 +1,7 @@
 package jdbc
 
 import (
+	"context"
 	"database/sql"
 	"fmt"
 	"strings"
@@ -47,6 +48,38 @@ func (d *db) readRange(s *connecttest.Source, from, to int) *connecttest.Source 
 	return s
 }
 
+// A lastPositions passes on only the last position of each table, as the worker does. The task of connecttest would
+// encode a large window for each row.
+type lastPositions struct {
+	connect.SourceTask
+	positions map[connect.SourcePartition]connect.Position
+}
+
+func (t lastPositions) Emit(ctx context.Context, r *connect.SourceRecord) error {
+	position := r.Position
+	r.Position = connect.Position{}
+	err := t.SourceTask.Emit(ctx, r)
+	if err == nil {
+		t.positions[position.Partition] = position
+	}
+	return err
+}
+
+// largeSource is source for many rows with distinct cursors.
+func (d *db) largeSource(from connecttest.Offsets, config props) *connecttest.Source {
+	c, env := d.env(confluentSource, props{"poll.interval.ms": "5"}, config)
+	run := c.Source
+	c.Source = func(ctx context.Context, env connect.Env, task connect.SourceTask) error {
+		last := lastPositions{SourceTask: task, positions: map[connect.SourcePartition]connect.Position{}}
+		err := run(ctx, env, last)
+		for _, position := range last.positions {
+			task.Advance(position)
+		}
+		return err
+	}
+	return connecttest.StartSource(d, c, env, from)
+}
+
 // A row that appears after later rows is read once, also if it appears while the source is stopped.
 func lateRows(d *db) {
 	for i, mode := range pollingModes {
@@ -79,14 +112,14 @@ func manyLateRows(d *db) {
 	const many = 12000
 	d.createPolled("t")
 	d.exec(insertPolled("t", many+2, many+2))
-	s := d.read(d.source(nil, polling("timestamp+incrementing", "t")), many+2)
+	s := d.read(d.largeSource(nil, polling("timestamp+incrementing", "t")), many+2)
 	d.exec(insertPolled("t", 2, many))
 	offsets := d.readRange(s, 2, many-1).Stop()
 	if size := len(offsets[d.partition("t")]); size > 10000 {
 		d.Errorf("the offset has %d bytes", size)
 	}
 	d.exec(insertPolled("t", many+3, many+3))
-	d.read(d.source(offsets, polling("timestamp+incrementing", "t")), many, many+3)
+	d.read(d.largeSource(offsets, polling("timestamp+incrementing", "t")), many, many+3)
 }
 
 // A user who may only SELECT reads a row that commits after more rows than a window holds. A transaction that writes
@@ -115,12 +148,12 @@ func openTransactions(d *db) {
 		undone := begin(insertPolled(table, 3, 3))
 		d.exec(insertPolled(table, 4, last))
 		config := polling(mode, table)
-		offsets := d.readRange(d.source(nil, config), 4, window+3).Stop()
+		offsets := d.readRange(d.largeSource(nil, config), 4, window+3).Stop()
 
 		// The next task finds its window full. Another table shows that it has polled this one.
 		d.createPolled(table + "_")
 		d.exec("GRANT SELECT ON "+table+"_ TO "+user, insertPolled(table+"_", 1, 1))
-		s := d.read(d.source(offsets, polling(mode, table+","+table+"_")), 1)
+		s := d.read(d.largeSource(offsets, polling(mode, table+","+table+"_")), 1)
 		if err := undone.Rollback(); err != nil {
 			d.Fatal(err)
 		}
