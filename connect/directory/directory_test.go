@@ -310,7 +310,7 @@ func TestValidation(t *testing.T) {
 func TestABadCellSaysWhatWasExpected(t *testing.T) {
 	for _, c := range []struct{ typ, mark, cell, expected, property string }{
 		{"decimal(2)", "", "1,234", "without thousands separators", "csv.decimal.mark=point"},
-		{"decimal(2)", "comma", "1,234", "such as 1.234,5", "csv.decimal.mark is comma"},
+		{"decimal(2)", "comma", "1,234.50", "such as 1.234,5", "csv.decimal.mark is comma"},
 		{"decimal(2)", "", "1.234", "at most 2 digits", "csv.column.types"},
 		{"int32", "", "n/a", "expected a number", "csv.null.values"},
 		{"boolean", "", "maybe", "expected true or false", "csv.column.types"},
@@ -323,7 +323,7 @@ func TestABadCellSaysWhatWasExpected(t *testing.T) {
 		r.contains(r.run(), "line 2", c.cell, c.expected, c.property)
 	}
 	r := newRig(t, own, "csv.column.types", "price:decimal(2)", "csv.decimal.mark", "point")
-	r.write("a.csv", "id,Price\n1,\"1,234\"\n")
+	r.write("a.csv", "id,Price\n1,\"1,234.50\"\n")
 	got := r.run()
 	if len(r.records) != 1 {
 		t.Errorf("with the suggested property: %s", got)
