@@ -8,6 +8,10 @@
 //   - table.go: CSV
 //   - text.go: lines and JSON values
 //   - cell.go: numbers, booleans and times in text
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/directory ./connect/s3
 package fileformat
 
 import (

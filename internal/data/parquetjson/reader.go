@@ -4,6 +4,10 @@
 // and decimals keep all their digits. Dates, times, timestamps and intervals become ISO 8601 text, and only a timestamp
 // that is adjusted to UTC ends in Z. JSON has no numbers for NaN and the infinities, so they become text, and bytes
 // become base64. A VARIANT becomes the value that it holds.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/data/parquetjson ./internal/cli/services
 package parquetjson
 
 import (

@@ -20,7 +20,7 @@ var ownPauses = map[string]string{
 		api.awaitHeldTopics worker.loop worker.backOff worker.watchTables sasl.run`,
 	"it is stopped by a channel or not at all, and has no context": `coord.loadAndServe coord.awaitRetry wire.acceptLoop
 		vfs.Retry runtime.throttle`,
-	"it is on the path of records, and sleeps only in the rounds that fail or find nothing": `fetch.Follow file.follow
+	"it is on the path of records, and sleeps only in the rounds that fail or find nothing": `fetch.Follow
 		standbyctl.peek quorum.Run queue.call queue.load queue.writeDeadLetters`,
 	"the sleep paces or gathers work, and repeats no attempt": `datagen.run schemacheck.run cli.run statetopic.keep
 		link.watchFailure node.upkeep migrator.run runner.runWatched copier.run remote.Run tier.schedule`,
