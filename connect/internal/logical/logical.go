@@ -4,7 +4,8 @@
 //
 // To run the main tests of this package:
 //
-//	go test ./connect/internal/logical
+//	go test ./connect/internal/logical ./connect/httpsink
+//	./test full ./connect/opensearch ./connect/mongodb
 package logical
 
 import (
