@@ -73,15 +73,14 @@ func runSource(ctx context.Context, env connect.Env, task connect.SourceTask) er
 		return err
 	}
 	defer s.close()
-	for {
+	for attempt := range retry.Every(minPoll).Loop(ctx) {
 		pause, err := s.pass(ctx)
 		if err != nil {
 			return err
 		}
-		if err := retry.Sleep(ctx, pause); err != nil {
-			return err
-		}
+		attempt.SetPause(pause)
 	}
+	return ctx.Err()
 }
 
 // pass lists the prefix once, reads the objects that are ready, and returns the time until the next listing.
