@@ -101,7 +101,7 @@ func (n notation) equal(kind ct.Kind, want string, got any) bool {
 	case ct.Float64:
 		return equalFloats(want, text, 64)
 	case ct.Decimal, ct.Numeric:
-		return equalNumbers(want, text) || n.wire && equalUnscaled(want, got)
+		return equalNumbers(want, text) || n.wire && equalUnscaled(kind, want, got)
 	case ct.Text, ct.UUID:
 		return isText && text == want
 	case ct.Bytes:
@@ -141,9 +141,10 @@ func equalFloats(want, got string, bits int) bool {
 	return err == nil && (a == b || math.IsNaN(a) && math.IsNaN(b))
 }
 
-// equalUnscaled compares with Connect's Decimal or Debezium's VariableScaleDecimal.
-func equalUnscaled(want string, got any) bool {
-	scale := strconv.Itoa(ct.DecimalScale)
+// equalUnscaled compares with Connect's Decimal or Debezium's VariableScaleDecimal. The JDBC source gives a numeric
+// without a size the scale 127, as Confluent's does.
+func equalUnscaled(kind ct.Kind, want string, got any) bool {
+	scale := map[ct.Kind]string{ct.Decimal: strconv.Itoa(ct.DecimalScale), ct.Numeric: "127"}[kind]
 	if variable, is := parseJSON(quoteUnlessText(got)).(object); is {
 		scale = fmt.Sprint(unwrap(variable["scale"]))
 		got = unwrap(variable["value"])

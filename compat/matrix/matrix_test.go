@@ -157,7 +157,11 @@ func (m *run) try(a attempt) (faults, error) {
 	m.reading <- struct{}{}
 	defer func() { <-m.reading }()
 	r := &reading{
-		recording: recorded, reader: a.reader, target: m.newName(a.reader.name), remedy: a.ofReader, declared: a.declared,
+		recording: recorded,
+		reader:    a.reader,
+		target:    m.newName(a.reader.name),
+		remedy:    a.ofReader,
+		declared:  a.declared,
 	}
 	got, err := a.reader.read(r)
 	if err != nil {

@@ -107,6 +107,10 @@ type (
 		Seen  *time.Time     `json:"seen,omitempty"  sql:"timestamp(3)"`
 		Paid  *time.Time     `json:"paid,omitempty"  sql:"timestamptz(3)"`
 	}
+	textArrayRow struct {
+		valuesRow
+		Tags *string `json:"tags,omitempty"`
+	}
 	// limitsRow has strings, as the manual advises for NaN and for months.
 	limitsRow struct {
 		ID      int32   `json:"id"`
@@ -126,8 +130,11 @@ type (
 func readApplication(r *reading) ([]object, error) {
 	switch r.table.Name {
 	case ct.Values().Name:
-		if r.declared == inMillis {
+		switch r.declared {
+		case inMillis:
 			return readStructs[millisRow](r)
+		case asText:
+			return readStructs[textArrayRow](r)
 		}
 		return readStructs[valuesRow](r)
 	case ct.Limits().Name:

@@ -300,7 +300,11 @@ func readMongoDB(r *reading) ([]object, error) {
 	defer cursor.Close(r.Context())
 	var rows []object
 	for cursor.Next(r.Context()) {
-		rows = append(rows, rowOf(cursor.Current.String()))
+		text, err := bson.MarshalExtJSON(cursor.Current, true, false)
+		if err != nil {
+			return nil, err
+		}
+		rows = append(rows, rowOf(string(text)))
 	}
 	return rows, cursor.Err()
 }

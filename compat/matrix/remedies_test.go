@@ -44,6 +44,7 @@ var remedies = []remedy{
 	{"pk.fields must name", setInReader(settings{"pk.fields": ct.ID})},
 	{"key.fields must name", setInReader(settings{"primary.key.fields": ct.ID})},
 	{"give the column a type that holds it, such as text", declare(asText)},
+	{"such as string", declare(asText)},
 	{"use a table in which it is a string", declare(asText)},
 	{"ottla.collection.drop.handling.mode", setInReader(settings{"ottla.collection.drop.handling.mode": "truncate"})},
 	{storeKeys, setInReader(settings{storeKeys: "true", "keys.format.class": s3Formats + "json.JsonFormat"})},

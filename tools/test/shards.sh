@@ -27,7 +27,7 @@ verify     |alone | 6|the comparison of a million captured rows with their sourc
 cutovers   |alone |15|renamed tables, targets that are added later, round trips of values, and cut-overs
 pipelines  |alone |16|the other pipelines, and the commands of the manual
 copies     |alone | 1|copies of tables through schema migrations
-matrix     |alone | 4|every writer against every reader
+matrix     |alone | 5|every writer against every reader
 spark      |alone | 6|Iceberg tables and JDBC in Spark
 lake       |alone | 8|Iceberg tables in the other engines
 console    |alone |11|the web console, the clients of PostgreSQL, and Kafka Streams
