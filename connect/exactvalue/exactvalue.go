@@ -9,7 +9,7 @@
 //
 // To run the main tests of this package:
 //
-//	go test ./connect/exactvalue
+//	go test ./connect/exactvalue ./connect/internal/logical ./connect/httpsink
 package exactvalue
 
 import (
