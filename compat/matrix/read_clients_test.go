@@ -81,7 +81,7 @@ func readSQL(r *reading) ([]object, error) {
 
 // The structs into which an application reads the tables. A column that a writer lacks stays nil.
 type (
-	valuesRow struct {
+	commonValues struct {
 		ID      int32            `json:"id"`
 		Flag    *bool            `json:"flag,omitempty"`
 		Small   *int32           `json:"small,omitempty"`
@@ -93,22 +93,30 @@ type (
 		Phrase  *string          `json:"phrase,omitempty"`
 		Raw     *[]byte          `json:"raw,omitempty"`
 		Born    *time.Time       `json:"born,omitempty"    sql:"date"`
-		Opens   *time.Duration   `json:"opens,omitempty"   sql:"time"`
-		Seen    *time.Time       `json:"seen,omitempty"    sql:"timestamp"`
-		Paid    *time.Time       `json:"paid,omitempty"    sql:"timestamptz"`
 		Took    *time.Duration   `json:"took,omitempty"    sql:"interval"`
 		Token   *string          `json:"token,omitempty"`
 		Doc     *json.RawMessage `json:"doc,omitempty"`
-		Tags    *[]*string       `json:"tags,omitempty"`
+	}
+	times struct {
+		Opens *time.Duration `json:"opens,omitempty"   sql:"time"`
+		Seen  *time.Time     `json:"seen,omitempty"    sql:"timestamp"`
+		Paid  *time.Time     `json:"paid,omitempty"    sql:"timestamptz"`
+	}
+	valuesRow struct {
+		commonValues
+		times
+		Tags *[]*string `json:"tags,omitempty"`
 	}
 	millisRow struct {
-		valuesRow
+		commonValues
+		Tags  *[]*string     `json:"tags,omitempty"`
 		Opens *time.Duration `json:"opens,omitempty" sql:"time(3)"`
 		Seen  *time.Time     `json:"seen,omitempty"  sql:"timestamp(3)"`
 		Paid  *time.Time     `json:"paid,omitempty"  sql:"timestamptz(3)"`
 	}
 	textArrayRow struct {
-		valuesRow
+		commonValues
+		times
 		Tags *string `json:"tags,omitempty"`
 	}
 	// limitsRow has strings, as the manual advises for NaN and for months.
