@@ -153,6 +153,35 @@ func checkTransform(t *testing.T, apply connect.Transform, standIn any, form int
 	}
 }
 
+func TestFlattenKeepsTheExactValueOfAStruct(t *testing.T) {
+	t.Parallel()
+	transforms := transform.Plugins().Transforms
+	isFlatten := func(p connect.Plugin[connect.Transform]) bool { return strings.HasSuffix(p.Class, ".Flatten$Value") }
+	flatten := connecttest.New(t, transforms[slices.IndexFunc(transforms, isFlatten)], nil)
+	outer := &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{{Name: "n", Schema: sourceSchema}}}
+	inStruct := func(standIn any, isEquivalent bool) connect.Record {
+		v := exactvalue.Value{StandIn: standIn, Text: "NaN", Equivalent: isEquivalent}
+		return connect.Record{ValueSchema: outer, Value: connect.NewStruct(outer).Set("n", v)}
+	}
+	zero := &connect.Struct{Schema: sourceSchema, Values: []any{"0", "0"}}
+	object := exactvalue.Value{StandIn: connect.Map{{Key: "db", Value: "0"}}, Text: "NaN"}
+	for i, c := range []struct {
+		record connect.Record
+		want   []string
+	}{
+		{inStruct(nil, false), []string{"value/n.db"}},
+		{inStruct(zero, false), []string{"value/n.db"}},
+		{inStruct(zero, true), nil},
+		{connect.Record{Value: connect.Map{{Key: "n", Value: object}}}, []string{"value/n.db"}},
+	} {
+		r := &c.record
+		exactvalue.Detach(r)
+		if _, err := exactvalue.Follow(flatten, r, nil); err != nil || !slices.Equal(headerPaths(t, r), c.want) {
+			t.Errorf("case %d: the header has %v, want %v; error %v", i, headerPaths(t, r), c.want, err)
+		}
+	}
+}
+
 type transformFunc func(r *connect.Record)
 
 func (f transformFunc) Apply(r *connect.Record, _ *connect.Origin) (bool, error) {

@@ -2,9 +2,11 @@ package transform
 
 import (
 	"errors"
+	"slices"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/reshape"
 )
 
@@ -61,7 +63,11 @@ func (t *flattener) apply(d datum, _ *connect.Record, _ *connect.Origin) (datum,
 func (t *flattener) addEntries(b *convert.MapBuilder, prefix string, m connect.Map) {
 	for _, e := range m {
 		name := t.join(prefix, convert.ToString(e.Key))
-		if nested, ok := e.Value.(connect.Map); ok {
+		if nested, ok := exactvalue.StandIn(e.Value).(connect.Map); ok {
+			if v, isExact := e.Value.(exactvalue.Value); isExact && len(nested) > 0 {
+				nested = slices.Clone(nested)
+				nested[0].Value = inFirstLeaf(v, nested[0].Value)
+			}
 			t.addEntries(b, name, nested)
 		} else {
 			b.Put(name, e.Value)
@@ -105,11 +111,24 @@ func (t *flattener) appendLeaves(leaves []any, s *connect.Schema, v *connect.Str
 			value = reshape.Field(v, i, t.defaults && f.Schema.Type != connect.TypeStruct)
 		}
 		if f.Schema.Type == connect.TypeStruct {
-			nested, _ := value.(*connect.Struct)
+			nested, _ := exactvalue.StandIn(value).(*connect.Struct)
+			first := len(leaves)
 			leaves = t.appendLeaves(leaves, f.Schema, nested)
+			if v, isExact := value.(exactvalue.Value); isExact && first < len(leaves) {
+				leaves[first] = inFirstLeaf(v, leaves[first])
+			}
 		} else {
 			leaves = append(leaves, value)
 		}
 	}
 	return leaves
+}
+
+// inFirstLeaf returns the first leaf of a struct that is a stand-in. A numeric without a scale is a struct of scale and
+// value, and NaN would become two nulls. With the text NaN in the first leaf, a reader shows it or rejects the record.
+func inFirstLeaf(whole exactvalue.Value, leaf any) any {
+	if whole.Equivalent {
+		return leaf
+	}
+	return exactvalue.Value{StandIn: leaf, Text: whole.Text}
 }
