@@ -2,6 +2,7 @@ package transform
 
 import (
 	"fmt"
+	"reflect"
 	"strings"
 
 	"ottla.dev/ottla/connect"
@@ -25,7 +26,8 @@ func searchFieldsProperty() connect.Property {
 		Type:    connect.PropertyBoolean,
 		Default: "true",
 		Doc: "Whether a name to hide can also be a path such as `customer.ssn`, or a column of a change event. A name " +
-			"that finds no field, but resembles one, then rejects the record. With `false`, only the top level counts.",
+			"that finds no field, but resembles one, then rejects the record. With `false`, only the top level counts, " +
+			"and `MaskField` does not check the key.",
 	}
 }
 
@@ -101,11 +103,45 @@ func (h *hider) hideNested(d datum) (datum, error) {
 			continue
 		}
 		if other := h.lookalikes.find(n.name, d.value, fields.MayBeEnvelope()); other != "" {
-			return d, fmt.Errorf("the record has no field %q to hide, but it has %s; correct the name, or set "+
-				"%s=false if that field may stay", n.name, other, searchProperty)
+			return d, fmt.Errorf("the record has no field %q to hide, but it has %s; correct the name, or if that "+
+				"field may stay, use a predicate to skip this topic, or set %s=false, which hides only top-level "+
+				"fields, and no columns of change events", n.name, other, searchProperty)
 		}
 	}
 	return d, nil
+}
+
+// checkKey fails if a record's key has a field to mask with the same value, as it has for a column of the primary key.
+// Masking the key too is left to the user, because rows with equal keys replace each other.
+func (h *hider) checkKey(key, value any) error {
+	for _, n := range h.names {
+		column := strings.TrimPrefix(n.name, "after.")
+		inKey := fieldValue(key, column)
+		if inKey == nil {
+			continue
+		}
+		if masked, err := h.editor.mask(inKey); err == nil && reflect.DeepEqual(masked, inKey) {
+			continue
+		}
+		for _, row := range [...]any{value, fieldValue(value, "before"), fieldValue(value, "after")} {
+			if reflect.DeepEqual(fieldValue(row, column), inKey) {
+				return fmt.Errorf("the record's key has the clear value of the masked field %q; give the records "+
+					"another key before this transform, or remove the name from its fields", column)
+			}
+		}
+	}
+	return nil
+}
+
+// fieldValue returns a field of a struct or a map, or nil.
+func fieldValue(object any, name string) any {
+	switch v := object.(type) {
+	case *connect.Struct:
+		return v.Get(name)
+	case connect.Map:
+		return lookup(v, name)
+	}
+	return nil
 }
 
 // isNested reports whether a name has had a field, although m lacks it at its top level.

@@ -107,3 +107,33 @@ func TestARemovedColumnLeavesBothRowsOfTheSchema(t *testing.T) {
 		}
 	}
 }
+
+func TestASourceRejectsAMaskedValueInTheKey(t *testing.T) {
+	const (
+		row     = `{"ssn":"secret"}`
+		deleted = `{"op":"d","source":{},"before":` + row + `,"after":null}`
+	)
+	for _, c := range []struct {
+		key, value, setting string
+		from                *connect.Origin
+		isRejected          bool
+	}{
+		{key: row, value: row, isRejected: true},
+		{key: row, value: deleted, isRejected: true},
+		{key: row, value: row, from: &connect.Origin{}},
+		{key: row, value: row, setting: searchProperty + "=false"},
+		{key: `{"ssn":"hash"}`, value: row},
+		{key: `{"ssn":""}`, value: `{"ssn":""}`},
+		{key: `{"id":1}`, value: "null"}, // a tombstone
+	} {
+		r := parsed(t, c.value)
+		r.Key = parsed(t, c.key).Value
+		if _, err := hiders(t, "ssn", c.setting)["mask"].Apply(r, c.from); (err != nil) != c.isRejected {
+			t.Errorf("%+v: the error is %v", c, err)
+		}
+	}
+	r := &connect.Record{Key: parsed(t, row).Value}
+	if _, err := connecttest.New(t, maskField()[0], map[string]string{"fields": "ssn"}).Apply(r, nil); err != nil {
+		t.Errorf("masking the key: %v", err)
+	}
+}

@@ -15,31 +15,48 @@ import (
 
 func maskField() []plugin {
 	const doc = "Replaces fields with the zero value of their type (0, false, the epoch, or an empty string, " +
-		"array or map), or with a given value. A null field stays null."
-	return withEarlierSearch(keyAndValue("MaskField", doc, connect.ConfigDef{
+		"array or map), or with a given value. A null field stays null, and a tombstone passes, which Kafka's " +
+		"transform rejects. In a source, it rejects a record whose key still has the value of a masked field."
+	def := connect.ConfigDef{
 		{Name: "fields", Type: connect.PropertyList, Required: true, Check: notEmpty, Doc: "The names of the fields."},
 		{Name: "replacement", Doc: "The value to use instead of the zero value. It works for strings and numbers."},
 		replaceNullProperty(),
 		searchFieldsProperty(),
-	}, func(cfg connect.Config) (edit, error) {
-		fields := cfg.List("fields")
-		t := &masker{
-			fields:      inHashOrder(fields, max(java.DefaultCapacity, java.CopyCapacity(len(fields)))),
-			replacement: cfg.String("replacement"), defaults: cfg.Bool(replaceNull),
-		}
-		t.hider = newHider(cfg, fields, t.mask)
-		return t.apply, nil
-	}))
+	}
+	classes := func(checksKey bool) []plugin {
+		return keyAndValue("MaskField", doc, def, func(cfg connect.Config) (edit, error) {
+			fields := cfg.List("fields")
+			t := &masker{
+				fields:      inHashOrder(fields, max(java.DefaultCapacity, java.CopyCapacity(len(fields)))),
+				replacement: cfg.String("replacement"), defaults: cfg.Bool(replaceNull), checksKey: checksKey,
+			}
+			t.hider = newHider(cfg, fields, t.mask)
+			return t.apply, nil
+		})
+	}
+	forKeys := classes(false)[0]
+	forValues := classes(true)[1]
+	return withEarlierSearch([]plugin{forKeys, forValues})
 }
 
 type masker struct {
 	fields      []string
 	replacement string
 	defaults    bool
+	checksKey   bool
 	hider       *hider
 }
 
-func (t *masker) apply(d datum, _ *connect.Record, _ *connect.Origin) (datum, error) {
+func (t *masker) apply(d datum, r *connect.Record, from *connect.Origin) (datum, error) {
+	if d.value == nil && d.schema == nil {
+		return d, nil
+	}
+	// A sink's target usually gets no keys, whereas a source's topic always does.
+	if from == nil && t.checksKey {
+		if err := t.hider.checkKey(r.Key, d.value); err != nil {
+			return d, err
+		}
+	}
 	d, err := t.hider.hideNested(d)
 	if err != nil {
 		return d, err

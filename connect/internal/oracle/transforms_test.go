@@ -90,6 +90,9 @@ func transformExamples() (all []example) {
 				map[bool]string{true: `"name":"n"`, false: `"version":9`}[strings.Contains(spec, "name")] +
 				`},"payload":"1"}` + fixedHeader
 		}
+		if strings.HasPrefix(spec, "MaskField") { // Kafka's transform rejects a tombstone
+			cases[2].differs = "db.shop.orders 3 1735600000123 key=<nil> value=<nil>" + fixedHeader
+		}
 		if strings.HasSuffix(spec, "=Timestamp") { // Kafka's JsonConverter cannot write a time without a schema
 			cases[1].To = text()
 		}
