@@ -27,6 +27,8 @@ func rejectedHiding(d *database) {
 			"expression 2 of column.mask.with.5.chars matches no column",
 		},
 		{"column.exclude.list", "nose", "matches no column"},
+		{"column.include.list", "note", "column public.people.email, because the records' keys"},
+		{"column.include.list", "email", ""},
 		{"column.exclude.list", "pin", ""},
 		{"column.mask.with.5.chars", "note", ""},
 	} {

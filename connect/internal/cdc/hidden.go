@@ -21,7 +21,7 @@ func hiddenProperties() connect.ConfigDef {
 		Name:    columnRulesProperty,
 		Type:    connect.PropertyBoolean,
 		Default: "true",
-		Doc: "Whether a mask, a truncation or `column.exclude.list` that would [leave values in the clear]" +
+		Doc: "Whether a mask, a truncation or a list of columns that would [leave values in the clear]" +
 			"(../capture-reference.md#hidden-columns) is rejected. With `false`, keys keep such columns, as in Debezium.",
 	}}
 }
@@ -46,7 +46,9 @@ func (s *Settings) addHidingRules(property string, patterns Patterns) {
 }
 
 // HidesColumns reports whether the config hides columns, and wants that to be checked.
-func (s *Settings) HidesColumns() bool { return len(s.hiding) > 0 && s.cfg.Bool(columnRulesProperty) }
+func (s *Settings) HidesColumns() bool {
+	return (len(s.hiding) > 0 || s.columns.Include != nil) && s.cfg.Bool(columnRulesProperty)
+}
 
 // hidingRuleOf returns the rule that applies to a column. An exclusion precedes the masks.
 func (s *Settings) hidingRuleOf(id TableID, column string) (hidingRule, bool) {
@@ -71,20 +73,30 @@ func (s *Settings) checkHidden(t *Table, columns []Column) {
 			continue
 		}
 		t.hiding.columns = append(t.hiding.columns, c.Name)
+		// An include list hides a renamed column too, so only the key can reveal one.
+		if s.columns.Include != nil && !s.IncludesColumn(t.ID, c.Name) && slices.Contains(t.KeyColumns, i) {
+			s.noteExposure(t, hidingRule{property: "column.include.list"}, c,
+				exposedInKey+", or add the column to the list")
+		}
 		rule, isHidden := s.hidingRuleOf(t.ID, c.Name)
 		if !isHidden {
 			continue
 		}
 		t.hiding.hidden = append(t.hiding.hidden, c.Name)
 		if cause := s.exposure(t, rule, i, c); cause != "" {
-			problem := connect.Problem{Property: rule.property, Message: fmt.Sprintf(
-				"%s does not hide column %s.%s, because %s; to accept that, set %s=false",
-				rule.name(), t.ID, c.Name, cause, columnRulesProperty)}
-			t.hiding.exposure = problem.Message
-			s.review.add(problem)
+			s.noteExposure(t, rule, c, cause)
 		}
 	}
 }
+
+// noteExposure keeps the rows of a table from being written, because a rule leaves a column's values in them.
+func (s *Settings) noteExposure(t *Table, rule hidingRule, c Column, cause string) {
+	t.hiding.exposure = fmt.Sprintf("%s does not hide column %s.%s, because %s; to accept that, set %s=false",
+		rule.name(), t.ID, c.Name, cause, columnRulesProperty)
+	s.review.add(connect.Problem{Property: rule.property, Message: t.hiding.exposure})
+}
+
+const exposedInKey = "the records' keys have its clear values; choose another key with message.key.columns"
 
 // exposure returns why a rule leaves the values of the column at a position in the records, or "".
 func (s *Settings) exposure(t *Table, rule hidingRule, position int, c Column) string {
@@ -96,7 +108,7 @@ func (s *Settings) exposure(t *Table, rule hidingRule, position int, c Column) s
 		c.Schema.Type != connect.TypeString && c.Schema.Type != connect.TypeBytes):
 		return "" // no value is too long
 	case slices.Contains(t.KeyColumns, position):
-		return "the records' keys have its clear values; choose another key with message.key.columns"
+		return exposedInKey
 	case isUnchanged:
 		return "a mask applies only to character columns; add the column to column.exclude.list"
 	}
