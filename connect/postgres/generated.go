@@ -6,15 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
 // Before PostgreSQL 18, the stream lacks a column such as total int GENERATED ALWAYS AS (n * 10) STORED. Its expression
 // is immutable and reads only its own row, so the server returns the stored value if it evaluates the expression for
-// the values of a change. The stream does that with one query for each row. Snapshots read such a column as any other.
+// the values of a change. generated_query.go runs these queries. Snapshots read such a column as any other.
 
 const generatedProperty = "ottla.generated.columns"
 
@@ -38,8 +36,8 @@ func generatedColumnsProperty() connect.Property {
 		Name:    generatedProperty,
 		Default: "compute",
 		Values:  []string{"compute", "omit"},
-		Doc: "Whether the server computes the stored generated columns that it does not send, in one query for each " +
-			"change, or the records lack them, as Debezium's do.",
+		Doc: "Whether the server computes the stored generated columns that it does not send, " +
+			"or the records lack them, as Debezium's do.",
 	}
 }
 
@@ -120,6 +118,10 @@ func (s *settings) addComputed(sent, current relation) relation {
 type generator struct {
 	query           string
 	inputs, results []int // the positions of the query's parameters and results in a row; results ascend
+
+	ready   map[string][][]byte // the results of the last batch, by the inputsKey of their parameters
+	scanned int64               // the number of the last message that the batch covers
+	flushed lsn                 // the end of the WAL at that time
 }
 
 // widen gives the row of a message, which may be nil, a null for each computed column.
@@ -137,34 +139,6 @@ func (g *generator) widen(row *tuple) {
 	}
 }
 
-// generate sets the computed columns of a whole row. It reports false if the row lacks a large input, or if the server
-// rejects the query, as it may for a row from before an ALTER TABLE.
-func (s *stream) generate(ctx context.Context, t *table, row *tuple) (isComputed bool, _ error) {
-	g := &t.relation.generator
-	if g.results == nil || row == nil {
-		return true, nil
-	}
-	parameters := make([][]byte, len(g.inputs))
-	for n, i := range g.inputs {
-		if slices.Contains(row.unchanged, i) {
-			return false, nil
-		}
-		parameters[n] = row.values[i]
-	}
-	err := s.with(ctx, func(conn *pgx.Conn) error {
-		result := conn.PgConn().ExecParams(ctx, g.query, parameters, nil, nil, nil).Read()
-		for n := 0; result.Err == nil && n < len(g.results); n++ {
-			row.values[g.results[n]] = result.Rows[0][n]
-		}
-		return result.Err
-	})
-	if code := sqlState(err); code != "" { // the error's text could quote a value
-		s.env.Log.Debug("cannot compute generated columns", "table", t.qualified, "sqlstate", code)
-		return false, nil
-	}
-	return err == nil, err
-}
-
 // applyToChunk applies a change to the held chunk of an incremental snapshot, whose rows have their generated columns.
 func (s *stream) applyToChunk(ctx context.Context, t *table, op cdc.Op, before, after *tuple) error {
 	isComputed, err := s.generate(ctx, t, after)
@@ -179,6 +153,12 @@ func (s *stream) applyToChunk(ctx context.Context, t *table, op cdc.Op, before, 
 // generateChange sets the computed columns of the current change. part is as for emitRow. If the values of the new row
 // stay unknown, a later record or a repair supplies them.
 func (s *stream) generateChange(ctx context.Context, t *table, part byte, before, after *tuple) error {
+	if t.relation.generator.results == nil {
+		return nil
+	}
+	if err := s.generateAhead(ctx, t, part, before, after); err != nil {
+		return err
+	}
 	if part == 'O' {
 		if _, err := s.generate(ctx, t, before); err != nil {
 			return err

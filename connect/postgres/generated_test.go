@@ -1,6 +1,9 @@
 package postgres
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+)
 
 // The stream has the generated columns that a snapshot has, in the same places.
 func computedColumns(d *database) {
@@ -34,4 +37,22 @@ func computedColumns(d *database) {
 	d.exec(`INSERT INTO t (id, "Name", body) VALUES (2, '', '')`, "ALTER TABLE t REPLICA IDENTITY FULL",
 		"UPDATE t SET n = 4 WHERE id = 2")
 	d.oneByOne(offsets, "t c [null, 2, null, 0, , ]", "t u [null, 2, null, 0, , ] [2.5, 2, 4, 0, , ]")
+}
+
+// Each row of a batch gets its own values, also around a new definition of the table.
+func computedInBatches(d *database) {
+	const rows = 2*maxBatchRows + 100
+	d.exec(`CREATE TABLE t (id int PRIMARY KEY, s text, label text GENERATED ALWAYS AS (s || id % 7) STORED);
+		ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (0, 'a')`)
+	offsets := d.oneByOne(nil, "t r [0, a, a0] last")
+	d.exec(fmt.Sprintf("INSERT INTO t SELECT i, CASE WHEN i %% 2 = 0 THEN '' END FROM generate_series(1, %d) i", rows),
+		"UPDATE t SET s = 'b' WHERE id = 1", "DELETE FROM t WHERE id = 2",
+		"ALTER TABLE t ADD n int; INSERT INTO t (id, s, n) VALUES (-7, 'c', 1)")
+	s := d.start(offsets)
+	for i := 1; i < rows; i += 2 {
+		d.expect(s, fmt.Sprintf("t c [%d, null, null]", i), fmt.Sprintf("t c [%d, , %d]", i+1, (i+1)%7))
+	}
+	d.expect(s, "t u [1, null, null] [1, b, b1]", "t d [2, , 2]")
+	s.Next() // the tombstone
+	d.expect(s, "t c [-7, c, c0, 1]")
 }

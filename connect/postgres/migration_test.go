@@ -75,6 +75,7 @@ func TestMigrations(t *testing.T) {
 		"renamed_override":   renamedOverride,
 		"unique_indexes":     uniqueIndexes,
 		"computed":           computedColumns,
+		"computed_batches":   computedInBatches,
 		"generated_column":   generatedColumn,
 		"generated_key":      generatedKey,
 		"column_list":        columnList,

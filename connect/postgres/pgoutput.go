@@ -100,7 +100,7 @@ func operation(kind byte) (cdc.Op, string) {
 	return cdc.Create, "INSERT"
 }
 
-// rows reads the rows of a change, which have n columns, into the two buffers. before or after is nil if the change
+// rows reads the rows of a change of t into the two buffers. before or after is nil if the change
 // has no such row. part is the kind of the first: K for the old key, O for the old row, and N for the new row.
 func (r *reader) rows(op cdc.Op, t *table, oldBuffer, newBuffer *tuple) (part byte, before, after *tuple) {
 	n := len(t.columns) - len(t.relation.generator.results)

@@ -13,7 +13,7 @@ const (
 )
 
 // A receiver returns the messages of a replication connection in their order. It can read ahead, so that the stream
-// sees which changes follow the current one; see toast.go.
+// sees which changes follow the current one; see toast.go and generated_query.go.
 type receiver struct {
 	receive func() ([]byte, error) // its result is valid until the next call
 	taken   int64                  // the number of the last message that next has returned
@@ -58,6 +58,15 @@ func (in *receiver) readAhead(until lsn) {
 			in.reached = max(in.reached, at)
 		case 'C':
 			in.reached = max(in.reached, r.commit())
+		}
+	}
+}
+
+// keepRows copies the rows of the current message, which may be nil, because readAhead reuses the message's buffer.
+func keepRows(before, after *tuple) {
+	for _, row := range [...]*tuple{before, after} {
+		if row != nil {
+			row.values = cloneValues(row.values)
 		}
 	}
 }

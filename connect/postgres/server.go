@@ -60,11 +60,11 @@ func (srv *server) published() *publication {
 	return newPublication(srv.tables, srv.hasMember, srv.viaRoot)
 }
 
-// flushedLSN returns the query for the end of the flushed WAL.
-func flushedLSN() string {
-	return "SELECT " + ifLogical(
-		"CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END")
-}
+// flushedEnd is the SQL expression for the end of the flushed WAL, up to which the server can stream.
+const flushedEnd = "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END"
+
+// flushedLSN returns the query for flushedEnd.
+func flushedLSN() string { return "SELECT " + ifLogical(flushedEnd) }
 
 // readNow reads the set-up in a new repeatable-read transaction.
 func (srv *server) readNow(ctx context.Context, conn *pgx.Conn, s *settings) error {

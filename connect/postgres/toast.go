@@ -100,11 +100,7 @@ func (t *table) rowChange(op cdc.Op, before, after *tuple) rowChange {
 
 // completeRow adds the omitted values to the current update if it can, and sets the flags of s.change otherwise.
 func (s *stream) completeRow(ctx context.Context, t *table, before, after *tuple) {
-	// Reading ahead reuses the buffer of the current message.
-	after.values = cloneValues(after.values)
-	if before != nil {
-		before.values = cloneValues(before.values)
-	}
+	keepRows(before, after)
 	current := t.rowChange(cdc.Update, before, after)
 	current.number = s.input.taken
 	current.xid = uint32(s.current.xid)

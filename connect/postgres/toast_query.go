@@ -30,7 +30,7 @@ var (
 // hiding rows. The last statement leaves out the rows of inheriting tables, but not those of partitions.
 const toastQuery = `SET TRANSACTION ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL row_security = off;
 	SET LOCAL lock_timeout = %[1]d; SET LOCAL statement_timeout = %[2]d;
-	SELECT pg_is_in_recovery(), CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END,
+	SELECT pg_is_in_recovery(), ` + flushedEnd + `,
 		` + currentLSN + `, txid_current_snapshot(), (SELECT string_agg(xmin::text, ',') FROM pg_attribute
 			WHERE attrelid = %[3]d AND attname IN (%[5]s)), %[8]s::regclass::oid = %[3]d;
 	SELECT xmin, cmin::text = '0' AND xmax::text = '0', %[6]s FROM %[4]s
