@@ -102,7 +102,8 @@ func restoreNumeric(value any, kind string) (any, error) {
 	}
 	scaleText, isFixed := strings.CutPrefix(kind, "numeric:")
 	if !isFixed {
-		if wide, exact := d.Rescale(quotientScale); exact && wide.Unscaled.CmpAbs(rows.DecimalLimit(rows.MaxDecimalDigits)) < 0 {
+		wide, exact := d.Rescale(quotientScale)
+		if exact && wide.Unscaled.CmpAbs(rows.DecimalLimit(rows.MaxDecimalDigits)) < 0 {
 			return wide, nil
 		}
 		return d, nil
