@@ -16,19 +16,32 @@ import (
 // If the URL has ${key}, the API keeps a resource for each key, which is a copy of the topic. This file keeps such a
 // copy from having rows that were deleted or truncated, and from losing a large value to its placeholder.
 
-const nullProperty = "behavior.on.null.values"
+const (
+	nullProperty     = "behavior.on.null.values"
+	truncateProperty = "ottla.apply.truncations"
+)
 
 var errUndecided = errors.New("the record is a tombstone; set behavior.on.null.values=delete to send DELETE to its " +
 	"URL, or behavior.on.null.values=ignore to keep its resource")
 
-// earlierTombstones keeps an existing connector from stopping at a tombstone.
-func earlierTombstones() connect.EarlierDefault {
-	return connect.EarlierDefault{
-		Version:  1,
-		Property: nullProperty,
-		Value:    "ignore",
-		Applies:  func(c connect.Config) bool { return strings.Contains(c.String("http.api.url"), "${key}") },
-		Risk:     "the API keeps the resources of deleted keys",
+// earlierDeletes keep an existing connector from stopping at a tombstone, and from deleting at a truncate event.
+func earlierDeletes() []connect.EarlierDefault {
+	hasKeyedURL := func(c connect.Config) bool { return strings.Contains(c.String("http.api.url"), "${key}") }
+	return []connect.EarlierDefault{
+		{
+			Version:  1,
+			Property: nullProperty,
+			Value:    "ignore",
+			Applies:  hasKeyedURL,
+			Risk:     "the API keeps the resources of deleted keys",
+		},
+		{
+			Version:  1,
+			Property: truncateProperty,
+			Value:    "false",
+			Applies:  func(c connect.Config) bool { return hasKeyedURL(c) && c.String(nullProperty) == "delete" },
+			Risk:     "the API keeps the resources of truncated rows",
+		},
 	}
 }
 
@@ -36,7 +49,7 @@ func earlierTombstones() connect.EarlierDefault {
 func (s *sink) NeedsAllRows(context.Context, string) (bool, error) { return false, nil }
 
 // TakesTruncations reports whether the sink applies truncate events.
-func (s *sink) TakesTruncations(string) bool { return s.hasKeyedURL && s.onNull == "delete" }
+func (s *sink) TakesTruncations(string) bool { return s.truncates }
 
 func scan(value any) change.Fields[any] {
 	return change.Scan(cdc.Values{}, cdc.Values{}.Items(value))
@@ -112,7 +125,8 @@ func (s *sink) truncate(ctx context.Context, event entry) error {
 	if err != nil || obstacle == "" {
 		return err
 	}
-	cause := fmt.Errorf("the truncate event cannot be applied, because %s; delete the rows yourself", obstacle)
+	cause := fmt.Errorf("the truncate event cannot be applied, because %s; delete the rows yourself, and set %s=false",
+		obstacle, truncateProperty)
 	return s.deliver(ctx, &batch{entries: []entry{event}, err: cause})
 }
 

@@ -83,7 +83,13 @@ func TestACopyLosesDeletedAndTruncatedRows(t *testing.T) {
 	equal(t, s.Put(t.Context(), task.Log[2:]), nil)
 	equal(t, a.received(), `[DELETE /1 POST /2 {"price":null,"note":"c"}]`)
 	task.LogStart = 1
-	contains(t, s.Put(t.Context(), task.Log[2:]), "no longer has the records")
+	contains(t, s.Put(t.Context(), task.Log[2:]), "no longer has the records", truncateProperty+"=false")
+
+	a = newAPI(t, nil)
+	truncate.Key = "k"
+	err = a.put(t.Context(), "/${key}", []connect.Record{truncate}, nullProperty, "delete", truncateProperty, "false")
+	equal(t, err, nil)
+	equal(t, a.received(), `[POST /k {"op":"t"}]`)
 }
 
 func TestTheTombstoneOfADeleteEventIsNoError(t *testing.T) {

@@ -75,7 +75,7 @@ func confluentConnector() connect.Connector {
 		Title:   "HTTP sink",
 		Doc:     doc,
 
-		EarlierDefaults: []connect.EarlierDefault{earlierTombstones()},
+		EarlierDefaults: earlierDeletes(),
 		Config: slices.Concat(
 			requestConfig(),
 			bodyConfig(),
@@ -126,6 +126,8 @@ func requestConfig() connect.ConfigDef {
 			Doc: "What a tombstone does. `delete` sends a DELETE request to its URL, and `fail` is an error for `behavior.on.error`. " +
 				"If the URL has `${key}`, the default is `fail`.",
 		},
+		configdef.Flag(truncateProperty, "true",
+			"With `delete` and `${key}`, whether a truncate event sends DELETE for each earlier key, or is an ordinary record."),
 		{
 			Name:    "http.connect.timeout.ms",
 			Type:    integer,

@@ -36,6 +36,7 @@ type settings struct {
 	tombstone       error  // of a tombstone, if onNull is fail
 	skipAdvice      string // how to skip a record that fails the task
 	hasKeyedURL     bool   // it has ${key}
+	truncates       bool   // a truncate event deletes the resources of the earlier keys
 	asksOnNull      bool   // the config leaves open what a tombstone does, and ignoring it could lose a delete
 	reports         bool   // the configuration has the reporter's properties
 
@@ -119,6 +120,7 @@ func readSettings(env connect.Env) *settings {
 	s.readBody()
 	s.readAuthentication()
 	s.hasKeyedURL = slices.Contains(s.url.names(), "key")
+	s.truncates = s.hasKeyedURL && s.onNull == "delete" && c.Bool(truncateProperty)
 	s.asksOnNull = s.hasKeyedURL && !c.IsSet(nullProperty)
 	if s.onNull == "delete" && !s.hasKeyedURL {
 		s.warn("behavior.on.null.values",

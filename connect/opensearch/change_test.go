@@ -96,6 +96,10 @@ func TestSkippedChangesAreReported(t *testing.T) {
 
 	s = open(t, confluent, newScript(t).url)
 	contains(t, s.try(truncate), "several partitions", truncateProperty+"=warn")
+
+	s = open(t, confluent, newScript(t).url, truncateProperty, "skip")
+	s.put(truncate)
+	contains(t, s.worker.Losses, truncateProperty+" is skip")
 }
 
 func TestAnUpdateWithoutItsLargeValueIsALossUntilTheRowIsReplaced(t *testing.T) {

@@ -141,8 +141,9 @@ func documentConfig() connect.ConfigDef {
 		{
 			Name:    truncateProperty,
 			Default: "fail",
-			Values:  []string{"fail", "warn"},
-			Doc:     "What happens if a [truncation](#change-events) cannot be applied.",
+			Values:  []string{"fail", "warn", "skip"},
+			Doc: "What happens if a [truncation](#change-events) cannot be applied. " +
+				"`skip` is like `warn`, but also skips a truncation for which the sink would read the partition again.",
 		},
 		logical.Define("Which logical types are [converted](#indexes). `auto` is `all`, but only decimals with `schema.ignore`."),
 		{

@@ -21,6 +21,7 @@ const maxPendingDeletes = 2000
 func (s *sink) truncate(ctx context.Context, event *action) error {
 	r := event.record
 	isUnordered, err := badrecord.IsUnordered(ctx, s.task, r)
+	mode := s.cfg.String(truncateProperty)
 	var obstacle string
 	switch {
 	case err != nil:
@@ -28,7 +29,12 @@ func (s *sink) truncate(ctx context.Context, event *action) error {
 		obstacle = "external.version.header leaves open which documents are older"
 	case !isUnordered && event.document.index == indexName(r.Origin.Topic):
 		err = s.empty(ctx, event)
-	default: // the index may have the later rows of other partitions, or the documents of other topics
+	// Otherwise the index may have the later rows of other partitions, or the documents of other topics.
+	case mode == "skip" && isUnordered:
+		obstacle = "the topic has several partitions, and " + truncateProperty + " is skip"
+	case mode == "skip":
+		obstacle = "the index is not named after the topic, and " + truncateProperty + " is skip"
+	default:
 		obstacle, err = s.truncations.Apply(ctx, r, &remover{sink: s, event: event})
 	}
 	switch {
@@ -40,7 +46,7 @@ func (s *sink) truncate(ctx context.Context, event *action) error {
 	}
 	problem := fmt.Sprintf("the truncate event in %v cannot be applied, because %s; index %s keeps rows that its "+
 		"table has lost, so delete them", r.Origin, obstacle, event.document.index)
-	if s.cfg.String(truncateProperty) == "fail" {
+	if mode == "fail" {
 		return fmt.Errorf("%s, and set %s=warn to continue", problem, truncateProperty)
 	}
 	s.losses.Report(r, lossTruncate, problem)

@@ -41,7 +41,20 @@ const (
 	DropFail     = "fail"
 	DropWarn     = "warn"
 	DropTruncate = "truncate"
+	// DropDelete removes the documents that the topic has, by their keys. It is not a value of Options.OnDrop.
+	DropDelete = "delete"
 )
+
+// EarlierDrops keeps an existing connector from deleting documents at a drop or a truncation.
+func EarlierDrops(applies func(connect.Config) bool) connect.EarlierDefault {
+	return connect.EarlierDefault{
+		Version:  1,
+		Property: DropProperty,
+		Value:    DropFail,
+		Applies:  applies,
+		Risk:     "the task fails when its collection or table is dropped or truncated",
+	}
+}
 
 const (
 	// DefaultBatchSize is the maximum number of documents or events in a response. The server also limits it to 16 MiB.

@@ -78,8 +78,12 @@ func (t *topic) recognize(r *record) strategy {
 	}
 	switch fields := r.fields(); {
 	case !fields.IsEnvelope():
-	case fields.Code == change.Truncated: // the worker also passes it around a transform that unwraps the other events
-		return debeziumHandler(applyRowEvent)
+	// The worker also passes a truncate event around a transform that unwraps the others, and then removes its source.
+	// Only an event that still has its source can be one of the stored events.
+	case fields.Code == change.Truncated:
+		if doc, _ := r.value.document(); !t.storesEvents || !bsondoc.Has(doc, "source") {
+			return debeziumHandler(applyRowEvent)
+		}
 	case !t.recognizes:
 	default:
 		event, _ := change.ReadEnvelope(cdc.Values{}, &fields) // the handler reports an invalid event

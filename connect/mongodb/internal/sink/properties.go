@@ -2,6 +2,7 @@ package sink
 
 import (
 	"slices"
+	"strings"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
@@ -32,7 +33,17 @@ const (
 // EarlierDefaults returns the settings that keep an existing connector as it is.
 func EarlierDefaults() []connect.EarlierDefault {
 	return append(client.EarlierDefaults(client.TLSProperty, client.FromProperties),
-		earlierChangeMode(), logical.EarlierDefault())
+		earlierChangeMode(), logical.EarlierDefault(), reader.EarlierDrops(hasHandler))
+}
+
+// hasHandler reports whether a config has a handler for any topic.
+func hasHandler(cfg connect.Config) bool {
+	for name := range cfg.Original() {
+		if strings.HasSuffix(name, handlerProperty) && cfg.IsSet(name) {
+			return true
+		}
+	}
+	return false
 }
 
 // Properties returns the definition of the connector's properties.
@@ -164,9 +175,10 @@ func writeProperties() connect.ConfigDef {
 		},
 		{
 			Name:    reader.DropProperty,
-			Default: dropAuto,
-			Values:  []string{reader.DropFail, reader.DropWarn, reader.DropTruncate, dropAuto},
-			Doc:     "What an event for a [dropped, renamed or truncated](#drops-and-truncations) source does.",
+			Default: reader.DropDelete,
+			Values:  []string{reader.DropDelete, reader.DropFail, reader.DropWarn, reader.DropTruncate, "auto"},
+			Doc: "What an event for a [dropped, renamed or truncated](#drops-and-truncations) source does. " +
+				"`auto` is the same as `fail`.",
 		},
 		client.Count("max.batch.size", "0", "The most records in one bulk write; 0 means no limit."),
 		client.Flag("bulk.write.ordered", true,

@@ -14,9 +14,6 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
-// dropAuto is the value of reader.DropProperty that deletes only the documents which the event's topic has written.
-const dropAuto = "auto"
-
 // maxPendingDeletes limits the memory of a truncation.
 const maxPendingDeletes = 1000
 
@@ -35,13 +32,16 @@ func (s *sink) truncate(ctx context.Context, t *topic, n reader.Namespace, event
 			return fmt.Errorf("cannot empty %s: %w", n, err)
 		}
 		obstacle = ""
-	case mode == reader.DropTruncate, mode == dropAuto:
+	case mode == reader.DropTruncate, mode == reader.DropDelete:
 		rows := &remover{sink: s, source: event.source}
 		if obstacle, err = s.truncations.Apply(ctx, event.SinkRecord, rows); err != nil {
 			return err
 		}
 	}
 	if obstacle != "" {
+		if mode == reader.DropDelete && !isUnordered && !event.renames {
+			obstacle += fmt.Sprintf(" (%s=%s deletes all documents)", reader.DropProperty, reader.DropTruncate)
+		}
 		return s.reject(ctx, t, event.SinkRecord,
 			fmt.Errorf("got a truncate event or a drop, but %s, so %w", obstacle, errSourceRemoved))
 	}

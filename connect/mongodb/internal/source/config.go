@@ -75,7 +75,8 @@ const shardKeyProperty = "ottla.key.has.shard.key"
 
 // EarlierDefaults returns the settings that keep an existing connector as it is.
 func EarlierDefaults() []connect.EarlierDefault {
-	return append(client.EarlierDefaults(client.TLSProperty, client.FromProperties), connect.EarlierDefault{
+	drops := reader.EarlierDrops(func(cfg connect.Config) bool { return (&settings{cfg: cfg}).mirrors() })
+	return append(client.EarlierDefaults(client.TLSProperty, client.FromProperties), drops, connect.EarlierDefault{
 		Version:  1,
 		Property: shardKeyProperty,
 		Value:    "true",
@@ -179,7 +180,7 @@ func (s *settings) readerOptions() reader.Options {
 		AllowDiskUse: cfg.Bool(copyPrefix + "allow.disk.use"),
 	}
 	if s.mirrors() {
-		if o.OnDrop = cfg.String(reader.DropProperty); o.OnDrop == dropAuto {
+		if o.OnDrop = cfg.String(reader.DropProperty); o.OnDrop == reader.DropDelete {
 			o.OnDrop = reader.DropTruncate
 		}
 	}

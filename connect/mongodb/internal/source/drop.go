@@ -9,9 +9,6 @@ import (
 	"ottla.dev/ottla/internal/client/repair"
 )
 
-// dropAuto is the value of reader.DropProperty that writes a tombstone for each document of a dropped collection.
-const dropAuto = "auto"
-
 // Truncate writes the tombstones for a collection that has lost its documents. The format has no truncate event, and
 // MongoDB no longer knows the keys, so the worker finds them in the topic, as for a repair of change capture.
 func (p *publisher) Truncate(ctx context.Context, name reader.Namespace, _ *reader.Event, _ reader.Position) error {

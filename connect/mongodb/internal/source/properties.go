@@ -70,8 +70,8 @@ func streamProperties() connect.ConfigDef {
 		},
 		{
 			Name:    reader.DropProperty,
-			Default: dropAuto,
-			Values:  []string{dropAuto, reader.DropFail, reader.DropWarn},
+			Default: reader.DropDelete,
+			Values:  []string{reader.DropDelete, reader.DropFail, reader.DropWarn},
 			Doc:     "What happens when a collection is dropped, renamed or replaced, if deletes become tombstones.",
 		},
 	}
