@@ -67,15 +67,13 @@ func classOf(name string) string {
 }
 
 // open returns the entries of an object. schema is their schema in the index, if there is one.
-func (rs *readers) open(d *download, class, schema string, separator []byte, indexed bool) (_ entries, err error) {
+func (rs *readers) open(d *download, class, schema string, separator []byte, indexed bool) (entries, error) {
 	if class == "ParquetFormat" {
 		return rs.parquet(d)
 	}
-	content := d.reader()
-	if strings.HasSuffix(d.name, ".gz") {
-		if content, err = gzip.NewReader(content); err != nil {
-			return nil, fmt.Errorf("invalid gzip: %w", err)
-		}
+	content, err := d.uncompressed()
+	if err != nil {
+		return nil, err
 	}
 	if class == "AvroFormat" {
 		read, _, err := rs.avro(content)
@@ -91,6 +89,17 @@ func (rs *readers) open(d *download, class, schema string, separator []byte, ind
 		return typed.raw(sized(content, separator)), nil
 	}
 	return typed.raw(separated(content, separator)), nil
+}
+
+func (d *download) uncompressed() (io.Reader, error) {
+	if !strings.HasSuffix(d.name, ".gz") {
+		return d.reader(), nil
+	}
+	content, err := gzip.NewReader(d.reader())
+	if err != nil {
+		return nil, fmt.Errorf("invalid gzip: %w", err)
+	}
+	return content, nil
 }
 
 func (rs *readers) jsonSchema(text string) (_ *jsonSchema, err error) {

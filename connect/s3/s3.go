@@ -65,6 +65,7 @@ func Plugins() connect.Plugins {
 		},
 	}, {
 		Class:          "io.confluent.connect.s3.source.S3SourceConnector",
+		Aliases:        []string{aivenClass},
 		Title:          "S3 source",
 		Doc:            sourceDoc,
 		Config:         sourceDef(),

@@ -40,6 +40,9 @@ type source struct {
 	waits    map[laneID]*stall   // the partitions that wait for an object
 	recent   warnlist.Recent
 
+	// partitions has the number of partitions of each topic in the names of objects, as far as listings have shown it.
+	partitions map[string]int32
+
 	unread, unmatched int    // the objects of the last scan
 	example           string // of an unmatched object
 }
@@ -52,6 +55,10 @@ type stall struct {
 
 func newSource(env connect.Env, task connect.SourceTask) (s *source, err error) {
 	s = &source{env: env, task: task, now: time.Now, capacity: scanCapacity, waits: map[laneID]*stall{}}
+	s.partitions = map[string]int32{}
+	if env.Config, err = withAivenDefaults(env.Config); err != nil {
+		return nil, err
+	}
 	if s.sourceSettings, err = newSourceSettings(env.Config); err != nil {
 		return nil, err
 	}
@@ -165,7 +172,7 @@ func (s *source) report(activity string) {
 		warnings = append(warnings, fmt.Sprintf("%d objects, such as %s, are not read, because their names do not end "+
 			"with a topic, a partition and an offset; check file.delim, or set mode=GENERIC", s.unmatched, s.example))
 	} else if s.unmatched > 0 {
-		activity += fmt.Sprintf("; %d not matched by topic.regex.list", s.unmatched)
+		activity += fmt.Sprintf("; %d have names that do not match, such as %s", s.unmatched, s.example)
 	}
 	s.env.Host.Report(connect.Progress{
 		Activity: activity,

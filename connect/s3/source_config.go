@@ -35,6 +35,7 @@ type sourceSettings struct {
 	rawHeaders                 bool // the header converter takes only bytes
 
 	routes   []route
+	aiven    *aivenSettings // replaces routes; nil for Confluent's class
 	text     textfile.Options
 	openText func(fileformat.Input) (fileformat.Reader, error)
 }
@@ -65,7 +66,7 @@ func newSourceSettings(cfg connect.Config) (s *sourceSettings, err error) {
 		headers:         stated("store.kafka.headers"),
 		keepsPartitions: cfg.Bool("ottla.s3.keep.partitions"),
 		skipsGaps:       cfg.String(missingProperty) == "skip",
-		rawHeaders:      strings.HasSuffix(strings.TrimSpace(cfg.Original()["header.converter"]), "ByteArrayConverter"),
+		rawHeaders:      isByteArrayConverter(cfg, "header.converter"),
 		text: textfile.Options{
 			Encoding:  fileformat.EncodingName(cfg.String("file.charset")),
 			MaxRecord: int(cfg.Int("max.line.bytes")),
@@ -86,17 +87,35 @@ func newSourceSettings(cfg connect.Config) (s *sourceSettings, err error) {
 	if s.openText, err = fileformat.New(cfg); err != nil {
 		return nil, err
 	}
-	return s, s.parseRoutes(cfg)
+	if !isAivens(cfg) {
+		return s, s.parseRoutes(cfg)
+	}
+	s.prefix = cfg.String("aws.s3.prefix")
+	s.aiven, err = newAivenSettings(cfg)
+	return s, err
+}
+
+func isByteArrayConverter(cfg connect.Config, property string) bool {
+	return strings.HasSuffix(strings.TrimSpace(cfg.Original()[property]), "ByteArrayConverter")
+}
+
+// rejectStated returns a problem if the config states one of some properties.
+func rejectStated(cfg connect.Config, properties connect.ConfigDef, message string) error {
+	for _, p := range properties {
+		if cfg.String(p.Name) != "" && cfg.IsSet(p.Name) {
+			return problem(p.Name, message)
+		}
+	}
+	return nil
 }
 
 // checkRestore rejects the properties that only mode=GENERIC would obey.
 func (s *sourceSettings) checkRestore(cfg connect.Config) error {
-	for _, p := range append(fileformat.Def(), connect.Property{Name: "topic.regex.list"}) {
-		if cfg.String(p.Name) != "" && cfg.IsSet(p.Name) {
-			return problem(p.Name, "this property applies only with mode=GENERIC; set that mode, or remove the property")
-		}
-	}
+	err := rejectStated(cfg, append(fileformat.Def(), connect.Property{Name: "topic.regex.list"}),
+		"this property applies only with mode=GENERIC; set that mode, or remove the property")
 	switch {
+	case err != nil:
+		return err
 	case s.class == "StringFormat":
 		return problem("format.class", "the S3 sink does not write this format; set mode=GENERIC")
 	case cfg.String("file.delim") == "":
@@ -140,10 +159,11 @@ func sourceDef() connect.ConfigDef {
 			bucket[i].Doc = "A property of the sink."
 		}
 	}
-	return slices.Concat(
+	return withAivenNames(slices.Concat(
 		configdef.Group("Objects", sourceObjectConfig()), configdef.Group("Archives", archiveConfig()),
 		configdef.Group("Bucket", bucket), configdef.Group("Credentials", credentialsConfig()), fileformat.Def(),
-	)
+		configdef.Group("Aiven's class", aivenConfig()),
+	))
 }
 
 func sourceObjectConfig() connect.ConfigDef {

@@ -185,6 +185,10 @@ func (c *cursor) openParts() (err error) {
 		if isText && !c.restores {
 			return c.openRows(d)
 		}
+		if c.aiven != nil && class == "ByteArrayFormat" {
+			c.valueEntries, err = c.aiven.chunks(d)
+			return err
+		}
 		if c.valueEntries, err = c.openPart(d, class, connect.RoleValue); err != nil {
 			return err
 		}

@@ -182,11 +182,14 @@ func (m *merge) emit(ctx context.Context, c *cursor) error {
 			c.target = strings.ReplaceAll(m.topic, "${topic}", c.unit.topic)
 		}
 		r.Topic = c.target
-		if m.keepsPartitions {
-			r.Partition = m.queue.id.number
-			r.HasPartition = true
-			r.TopicPartitions = max(m.queue.partitions, c.partitions)
-		}
+	}
+	if m.keepsPartitions && c.unit.hasPartition {
+		r.Partition = c.unit.partition
+		r.HasPartition = true
+		r.TopicPartitions = max(m.partitions[c.unit.topic], c.partitions)
+	}
+	if m.aiven != nil {
+		m.aiven.setKey(&r.Record, c.unit.file)
 	}
 	if c.bad == nil {
 		if err := m.task.Emit(ctx, &r); err != nil {

@@ -30,6 +30,9 @@ type unit struct {
 	topic string // the original one, or with mode=GENERIC the target
 	start int64  // the offset of the first record
 	lane  *lane
+
+	partition    int32 // the original one, if the name has it
+	hasPartition bool
 }
 
 // first returns the object that the sink writes first. A file of tombstones has no values.
@@ -46,8 +49,6 @@ type queue struct {
 	id     laneID
 	units  []*unit
 	beyond *unit // the first one for which there was no room
-	// partitions is the number of partitions of the original topic, as far as the listing shows it.
-	partitions int32
 }
 
 // trim sorts the units, and keeps the first n.
@@ -63,8 +64,7 @@ func (q *queue) trim(n int) {
 // A scan is one listing.
 type scan struct {
 	*source
-	queues     map[laneID]*queue
-	partitions map[string]int32 // by topic
+	queues map[laneID]*queue
 
 	// The objects of a file are neighbors in a listing. open is the file of the latest object.
 	open   *unit
@@ -72,7 +72,7 @@ type scan struct {
 }
 
 func (s *source) scan(ctx context.Context) ([]*queue, error) {
-	sc := &scan{source: s, queues: map[laneID]*queue{}, partitions: map[string]int32{}}
+	sc := &scan{source: s, queues: map[laneID]*queue{}}
 	s.unread = 0
 	s.unmatched = 0
 	s.ledger.startScan()
@@ -93,7 +93,6 @@ func (s *source) scan(ctx context.Context) ([]*queue, error) {
 	}
 	for _, q := range sc.queues {
 		q.trim(sc.queueLength())
-		q.partitions = sc.partitions[q.id.topic]
 	}
 	return slices.SortedFunc(maps.Values(sc.queues), func(a, b *queue) int {
 		return cmp.Or(cmp.Compare(a.id.topic, b.id.topic), cmp.Compare(a.id.number, b.id.number))
@@ -112,15 +111,30 @@ func (sc *scan) addGeneric(ctx context.Context, o listed) error {
 	if sc.isHidden(o.name) {
 		return nil
 	}
-	i := slices.IndexFunc(sc.routes, func(r route) bool {
-		return r.pattern.MatchString(o.name) || r.pattern.MatchString(path.Base(o.name))
-	})
-	if i < 0 {
+	u := sc.genericUnit(o)
+	if u == nil {
 		sc.unmatched++
+		sc.example = o.name
 		return nil
 	}
-	id := laneID{number: int32(crc32.ChecksumIEEE([]byte(o.name)) % shards)}
-	return sc.add(ctx, &unit{values: o, file: o.name, topic: sc.routes[i].topic}, id, laneID{})
+	hash := crc32.ChecksumIEEE([]byte(o.name))
+	if u.hasPartition { // one task reads the partition, so that its objects stay in order
+		hash = crc32.ChecksumIEEE([]byte(u.topic)) + uint32(u.partition)
+	}
+	return sc.add(ctx, u, laneID{number: int32(hash % shards)}, laneID{})
+}
+
+// genericUnit returns the unit of an object, or nil if the config has no topic for its name.
+func (sc *scan) genericUnit(o listed) *unit {
+	if sc.aiven != nil {
+		return sc.aiven.unitOf(o)
+	}
+	for _, r := range sc.routes {
+		if r.pattern.MatchString(o.name) || r.pattern.MatchString(path.Base(o.name)) {
+			return &unit{values: o, file: o.name, topic: r.topic}
+		}
+	}
+	return nil
 }
 
 func (sc *scan) addArchived(ctx context.Context, o listed) error {
@@ -144,9 +158,8 @@ func (sc *scan) addArchived(ctx context.Context, o listed) error {
 		}
 		partition, _ := strconv.ParseInt(match[2], 10, 32) // the pattern limits its digits
 		start, _ := strconv.ParseInt(match[3], 10, 64)     // a number that is too large sorts last
-		sc.open = &unit{file: file, topic: topic, start: start}
+		sc.open = &unit{file: file, topic: topic, start: start, partition: int32(partition), hasPartition: true}
 		sc.openID = laneID{topic, int32(partition)}
-		sc.partitions[topic] = max(sc.partitions[topic], int32(partition)+1)
 	}
 	switch u := sc.open; {
 	case strings.HasPrefix(extension, ".keys."):
@@ -170,6 +183,9 @@ func (sc *scan) closeUnit(ctx context.Context) error {
 
 // add puts a unit of the given lane into a queue, unless it belongs to another task or has been read.
 func (sc *scan) add(ctx context.Context, u *unit, lane, queueID laneID) (err error) {
+	if u.hasPartition {
+		sc.partitions[u.topic] = max(sc.partitions[u.topic], u.partition+1)
+	}
 	if lane.task(sc.count) != sc.index || u.first().modified.Before(sc.notBefore) {
 		return nil
 	}
