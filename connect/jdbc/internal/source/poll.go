@@ -48,7 +48,10 @@ func (p *poller) poll(ctx context.Context, t *table) (err error) {
 	if err != nil {
 		return err
 	}
-	if time.Since(t.lastRead) > idleTime && !t.lastRead.IsZero() {
+	if t.lastRead.IsZero() { // the window of a stored offset must shrink too, even if the table never gets another row
+		t.lastRead = t.polled
+	}
+	if time.Since(t.lastRead) > idleTime {
 		p.shrinkWindow(ctx, t, keptIdleRows)
 	}
 	if t.waits = !p.makeRoom(ctx, t); t.waits || !hasNew && from == t.cursor {
