@@ -2,6 +2,7 @@ package jdbc
 
 import (
 	"slices"
+	"strings"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
@@ -122,6 +123,29 @@ func schemalessRows(d *db) {
 		d.wantError(w.try(record(`{"id":1}`, `{"before":null,"after":{"id":1},"op":"c"}`)),
 			"change event has no schema")
 		d.exec("DROP TABLE t")
+	}
+}
+
+// The first number of a member decides the type of its column, which must not round a later number.
+func schemalessNumbers(d *db) {
+	const long = "1.123456789012345678"
+	orders := [][]string{{long, "1.5", "1"}, {"1.5", long}, {"1", long}, {"9007199254740993", "1.5"}}
+	column := d.pick("n", "trim(TRAILING '.' FROM trim(TRAILING '0' FROM n))", "n")
+	for connector, config := range []props{confluentSink: upserts(), debeziumSink: replica()} {
+		for _, numbers := range orders {
+			w := d.sink(connector, config)
+			for i, n := range numbers {
+				key := connect.Map{{Key: "id", Value: int64(i)}}
+				value := must(convert.ParseJSON([]byte(`{"n":` + n + `}`)))
+				if err := w.try(connect.Record{Topic: "t", Key: key, Value: value}); err != nil {
+					d.wantError(err, d.pick("no error, because numeric holds each number", "rounds", "rounds"))
+					numbers = numbers[:i]
+					break
+				}
+			}
+			d.want("SELECT "+column+" FROM t ORDER BY id", strings.Join(numbers, " "))
+			d.exec("DROP TABLE t")
+		}
 	}
 }
 

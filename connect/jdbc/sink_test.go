@@ -18,7 +18,8 @@ func sinkTests() map[string]func(*db) {
 	return map[string]func(*db){
 		"once": insertsOnce, "copies": truncationInEachPartition, "tombstones": tombstonesOfValueKeys,
 		"captured": capturedTypes, "zeros": leadingZeros, "schemaless": schemalessRows, "nested": nestedFields,
-		"modes": insertModes, "keys": keyModes, "order": keyOrder, "constraints": orderWithConstraints,
+		"digits": schemalessNumbers,
+		"modes":  insertModes, "keys": keyModes, "order": keyOrder, "constraints": orderWithConstraints,
 		"evolve": evolution, "names": hostileNames,
 		"types": confluentTypes, "semantic": semanticTypes, "envelopes": envelopes, "toast": unavailableValues,
 		"placeholders": updatesWithOnlyPlaceholders, "rekeyed": flattenedRowWithANewKey,

@@ -17,6 +17,8 @@ import (
 const (
 	untypedName = "untyped" // of a null
 	nestedName  = "nested"  // of an object or an array
+	// fractionName is that of a number that a double holds. The next record's number may have more digits.
+	fractionName = "fraction"
 )
 
 // inferredSchemas caches schemas by their fields, because shapes are cached by the address of a schema.
@@ -35,7 +37,7 @@ func inferType(value any) (_ connect.Type, name string) {
 	case int8, int16, int32, int64:
 		return connect.TypeInt64, ""
 	case float32, float64:
-		return connect.TypeFloat64, ""
+		return connect.TypeFloat64, fractionName
 	case connect.Decimal:
 		return connect.TypeBytes, connect.DecimalName
 	case []byte:

@@ -14,9 +14,9 @@ import (
 )
 
 // This file chooses the SQL types of the columns that the sink creates. Confluent's sink goes by the Connect type
-// alone, apart from times and decimals, so a UUID becomes text. Debezium's sink also knows all named ("semantic") types and the source's column
-// types, so in PostgreSQL the same field becomes a uuid. Each new column gets a comment that marks it as the sink's
-// own, and schema evolution later alters only marked columns.
+// alone, apart from times and decimals, so a UUID becomes text. Debezium's sink also knows all named ("semantic") types
+// and the source's column types, so in PostgreSQL the same field becomes a uuid. Each new column gets a comment that
+// marks it as the sink's own, and schema evolution later alters only marked columns.
 
 // A mapper chooses the types of new columns, converts the values of records for their columns, and recognizes the
 // values that a column would change. It is pure: its results depend only on its arguments and on the settings, which
@@ -54,6 +54,8 @@ func (m mapper) columnType(schema *connect.Schema, isKey bool) string {
 	switch {
 	case m.exactTypes && m.target.Dialect == database.SQLite && m.mayExceedDouble(schema):
 		return sqliteDecimal
+	case schema.Name == fractionName && m.exactTypes: // no decimal of MySQL has the range of a double
+		return m.pick("numeric", "double", sqliteDecimal)
 	case schema.Name == nestedName:
 		return m.jsonType()
 	case !m.debezium && m.semantic(schema) == "":
