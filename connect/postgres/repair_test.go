@@ -211,7 +211,8 @@ func TestSmokeRequestedRepairs(t *testing.T) {
 	r.behind("DELETE FROM t WHERE id = 1")
 	r.expectStatus("public.empty is suspended: unsupported type pg_lsn of key column")
 	r.exec("DELETE FROM bad", "ALTER TABLE bad ALTER n TYPE int USING 0", "INSERT INTO bad VALUES (2, 2)",
-		"ALTER TABLE empty ALTER id TYPE text", "INSERT INTO empty VALUES ('x')")
+		"ALTER TABLE empty ALTER id TYPE text", "INSERT INTO empty VALUES ('x')", "INSERT INTO t VALUES (5, 5)")
+	r.expectEqual("t") // the delete has NaN in its key too, and would suspend the table again after the request
 	r.snapshot("bad", "empty")
 	r.expectEqual("t", "bad", "empty")
 }
