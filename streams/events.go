@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/engine/topology"
@@ -18,6 +19,23 @@ import (
 // The last record of each key is not yet a copy of a captured table. A truncation has no key, an update can have a
 // placeholder for a large value, and a delete can be a row with a mark. formats.Rows applies all of these. This file stops
 // a program that keeps such a topic in a table with other serdes, at the first record that would make the table wrong.
+
+// eventsEntry returns the entry of Config.AcceptChanges that turns the tests of a topic off.
+func eventsEntry(topic string) string { return topic + ":events" }
+
+// A completenessChecker is a serde of package formats, which links the decoders that the check needs.
+type completenessChecker interface {
+	CheckComplete(topic, accept string) graph.Check
+}
+
+// checkComplete keeps an application from starting a table with change events whose oldest ones have been deleted. An
+// application that has offsets in the topic has read them, and passes.
+func checkComplete(b *Builder, topic string, values any) {
+	if s, ok := values.(completenessChecker); ok {
+		accept := fmt.Sprintf("add %q to Config.AcceptChanges", eventsEntry(topic))
+		b.graph().AddCheck(eventsEntry(topic), s.CheckComplete(topic, accept))
+	}
+}
 
 // An eventGuard tests the records of one partition.
 type eventGuard[V any] struct {
@@ -30,8 +48,12 @@ type eventGuard[V any] struct {
 
 	// readsStandIns is set if the serde does not replace stand-ins with their exact values.
 	readsStandIns bool
+	// fillsByName is set if the serde sets the fields of V from the members of the same names. A program's own serde may
+	// unwrap events or read their marks.
+	fillsByName bool
 
 	started bool // the first value has been tested
+	isPlain bool // the first value is no change event, so a record without a key is no truncation
 	// marked is set if the rows have a mark of their operation, for which V has no field. deleted is set after such a
 	// delete, until its tombstone follows.
 	marked, deleted bool
@@ -40,12 +62,14 @@ type eventGuard[V any] struct {
 // inspectEvents returns the test of a topic whose records may reach a table.
 func inspectEvents[V any](topic string, values Serde[V]) graph.Inspector {
 	return func(run graph.Inspection) func([]topology.Record) error {
-		if !run.ReachesTable || run.Accepts(topic+":events") {
+		if !run.ReachesTable || run.Accepts(eventsEntry(topic)) {
 			return nil
 		}
 		g := &eventGuard[V]{topic: topic, values: values, untyped: JSON[any]()}
+		_, g.fillsByName = values.(*jsonSerde[V])
 		if s, ok := values.(interface{ Untyped() Serde[any] }); ok {
 			g.untyped = s.Untyped()
+			g.fillsByName = true
 		}
 		_, isExact := values.(interface{ ReadsExactValues() })
 		g.readsStandIns = !isExact
@@ -60,7 +84,7 @@ func (g *eventGuard[V]) testAll(records []topology.Record) error {
 		if problem := g.test(&records[i]); problem != "" {
 			return fmt.Errorf("topic %q, offset %d: %s; read the topic with formats.Rows, and reset the application; "+
 				"if the program handles this itself, add %q to Config.AcceptChanges",
-				g.topic, records[i].Offset, problem, g.topic+":events")
+				g.topic, records[i].Offset, problem, eventsEntry(g.topic))
 		}
 	}
 	return nil
@@ -78,7 +102,7 @@ func (g *eventGuard[V]) test(r *topology.Record) string {
 		return "a field has a stand-in for a value that its schema cannot hold, such as NaN"
 	case g.hasPlaceholder(r.Value) && g.hasPlaceholder(g.asProgramSees(r)):
 		return "an update has a placeholder for an unchanged large (TOAST) value, which would replace that value"
-	case g.started && r.Key != nil && !g.marked:
+	case g.started && (r.Key != nil || g.isPlain) && !g.marked:
 		return ""
 	}
 	return g.testOperation(r)
@@ -88,16 +112,20 @@ func (g *eventGuard[V]) testOperation(r *topology.Record) string {
 	isFirst := !g.started
 	g.started = true
 	var decoded any
-	_ = decodePart(g.untyped, r, false, &decoded) // the topic's own serde reports an invalid value
+	err := decodePart(g.untyped, r, false, &decoded) // the topic's own serde reports an invalid value
 	whole, _ := decoded.(map[string]any)
 	object := whole
 	if payload, ok := whole["payload"].(map[string]any); ok && len(whole) == 2 {
 		object = payload
 	}
 	fields := change.Scan(jsonValues{}, jsonValues{}.Items(object))
+	if isFirst {
+		g.isPlain = err == nil && !fields.IsEnvelope() && !fields.IsUnwrapped()
+	}
 	switch {
 	case fields.IsEnvelope() && fields.Code == change.Truncated:
 		return "a change event truncates the source table, but the table would keep its rows"
+	case !g.fillsByName:
 	case fields.IsEnvelope() && isFirst && lacksFields[V](slices.Collect(maps.Keys(whole))...):
 		return fmt.Sprintf("the value is a change event, of which %v has no field, so all rows would be empty",
 			reflect.TypeFor[V]())
@@ -134,12 +162,23 @@ func (g *eventGuard[V]) hasStandIn(r *topology.Record) bool {
 	all, _ := change.ParseExacts(r.Headers[i].Value)
 	text := strings.ToLower(string(g.asProgramSees(r)))
 	return slices.ContainsFunc(all, func(e change.Exact) bool {
-		return !e.Equivalent && strings.Contains(text, `"`+strings.ToLower(e.Path[len(e.Path)-1])+`":`)
+		return !e.Equivalent && !isFineTime(e.Text) &&
+			strings.Contains(text, `"`+strings.ToLower(e.Path[len(e.Path)-1])+`":`)
+	})
+}
+
+// isFineTime reports whether an exact value is a time with digits beyond milliseconds. Its stand-in is that time in the
+// unit that its schema states, which is what the program expects.
+func isFineTime(text string) bool {
+	return slices.ContainsFunc([]string{time.DateTime, time.TimeOnly}, func(layout string) bool {
+		t, err := time.Parse(layout, text)
+		return err == nil && !t.Truncate(time.Millisecond).Equal(t)
 	})
 }
 
 // asProgramSees returns the JSON of the fields that the program's type takes from a record.
 func (g *eventGuard[V]) asProgramSees(r *topology.Record) []byte {
+	defer func() { _ = recover() }() // the task decodes the record again, and reports the panic
 	var v V
 	if decodePart(g.values, r, false, &v) != nil {
 		return nil

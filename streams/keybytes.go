@@ -2,7 +2,9 @@ package streams
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"sync"
 
@@ -100,13 +102,27 @@ func (m *meeting) conflict(topic string, raw, encoded []byte) string {
 		}
 	}
 	other, found := m.seen[string(encoded)]
-	if found && other.topic != topic && other.raw != string(raw) {
+	if found && other.topic != topic && other.raw != string(raw) && !differAsJSON([]byte(other.raw), raw) {
 		return other.topic
 	}
 	if !found && len(m.seen) < maxSeen {
 		m.seen[string(encoded)] = topicKey{topic, string(raw)}
 	}
 	return ""
+}
+
+// differAsJSON reports whether two keys are JSON of different values. They are then different keys, even if the program's
+// type lacks the member in which they differ. Case does not count, because package encoding/json ignores it in names.
+func differAsJSON(a, b []byte) bool {
+	var values [2]any
+	for i, key := range [...][]byte{a, b} {
+		d := json.NewDecoder(bytes.NewReader(bytes.ToLower(key)))
+		d.UseNumber()
+		if !json.Valid(key) || d.Decode(&values[i]) != nil {
+			return false
+		}
+	}
+	return !reflect.DeepEqual(values[0], values[1])
 }
 
 // schemaOfKey returns the schema or the schema ID in front of a key, unless the serde writes it too.
@@ -182,6 +198,7 @@ const keyAdvice = "read a table with formats.Rows, or pass a stream through Sele
 
 // reencode returns a record's key as the serde writes it. A key that is null or invalid matches nothing anyway.
 func reencode[K any](serde Serde[K], r *topology.Record) (encoded []byte, ok bool) {
+	defer func() { _ = recover() }() // a serde that the program only reads with may panic in Append
 	var key K
 	if r.Key == nil || decodePart(serde, r, true, &key) != nil {
 		return nil, false

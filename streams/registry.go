@@ -121,6 +121,7 @@ func tableSource[K, V any](b *Builder, topic Topic[K, V]) *port[K, V] {
 		return rowsOf(b, topic, src)
 	}
 	topic.Key = forTopic(topic.Key, graph.TopicPart{Topic: topic.Name, IsKey: true, OfTable: true})
+	checkComplete(b, topic.Name, topic.Value)
 	in := userSource(b, topic, topology.Input{Table: true})
 	in.values = serdeOr(b, in.values)
 	if in.rekeyed {

@@ -40,7 +40,8 @@ func rowsOf[K, V any](b *Builder, topic Topic[K, V], src *rows.Source) *port[K, 
 		g.Values()[memo] = known
 	}
 	if known[topic.Name] == nil {
-		g.AddCheck(src.Check)
+		g.AddCheck("", src.Check)
+		g.AddWatch(src.Watch)
 		encode := func(c *rows.Change, _ *V) []byte { return c.Append(nil, src.Columns) }
 		changes := decodeRows[[]byte](b, topic, src, false, encode)
 		changes.keys = Bytes
@@ -275,9 +276,10 @@ func globalRows[K, V any](b *Builder, topic Topic[K, V], src *rows.Source) Globa
 	// The store has the JSON of the fields. Under another name, it is loaded again after their types have changed.
 	name := fmt.Sprintf("%s-rows-%08x", topic.Name, src.Checksum)
 	// The application's offsets say nothing about this instance's copy.
-	b.graph().AddCheck(func(ctx context.Context, client *kgo.Client, _ string) error {
+	b.graph().AddCheck("", func(ctx context.Context, client *kgo.Client, _ string) error {
 		return src.Check(ctx, client, "")
 	})
+	b.graph().AddWatch(src.Watch)
 	b.graph().AddGlobal(topology.Global{Topic: topic.Name, Store: name, Open: open})
 	return GlobalTable[K, V]{b: b, topic: topic, store: name, section: rows.GlobalSection}
 }

@@ -60,6 +60,11 @@ func (*autoSerde[T]) ReadsExactValues() {}
 // Untyped lets package streams recognize change events.
 func (s *autoSerde[T]) Untyped() streams.Serde[any] { return Auto[any](s.registry, s.subject) }
 
+// CheckComplete lets package streams check the topic of a table.
+func (s *autoSerde[T]) CheckComplete(topic, accept string) graph.Check {
+	return checkEvents(s.registry, topic, accept)
+}
+
 // Produced returns a key as Connect's JsonConverter writes it, for package streamstest.
 func (s *autoSerde[T]) Produced(topic string, key T) ([]byte, error) {
 	schema, payload, err := connectValue(reflect.ValueOf(&key).Elem(), true)

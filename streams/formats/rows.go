@@ -76,6 +76,7 @@ func Rows[K, V any](registry *Registry, topic string, opts ...Option) streams.To
 	t.source.NewReader = t.newReader
 	t.source.Truncation = truncation()
 	t.source.Check = t.check
+	t.source.Watch = t.watchEmptied
 	t.partial = o.partial
 	return streams.Topic[K, V]{Name: topic, Key: rowSerde[K]{t, true}, Value: rowSerde[V]{t, false}}
 }

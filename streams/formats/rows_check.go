@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -16,13 +17,40 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/data/changetopic"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/streams/internal/graph"
 )
 
-// This file checks, before an application starts, that the records of a topic are those of its table.
+// This file checks that the records of a topic are those of its table.
+
+// catalogInterval is the pause between two looks at the catalog of SQL.
+const catalogInterval = 2 * time.Second
+
+var (
+	errEmptied       = errors.New("has been emptied")
+	errCatalogDenied = errors.New("the application may not read the catalog of SQL")
+)
+
+// checkEvents returns a check that fails if a topic has change events, and has lost some that its table needs.
+func checkEvents(registry *Registry, topic, accept string) graph.Check {
+	return func(ctx context.Context, client *kgo.Client, group string) error {
+		r := changetopic.Reader{Client: client, Timeout: requestTimeout, Accept: accept, Group: group}
+		if registry != nil {
+			r.Registry = registry.codecs
+		}
+		if err := r.Check(ctx, topic); !errors.Is(err, changetopic.ErrNoValues) { // it may be any expired topic
+			return err
+		}
+		return nil
+	}
+}
 
 func (t *rowTable) check(ctx context.Context, client *kgo.Client, group string) error {
-	if err := t.checkEmptied(ctx, client); err != nil || t.partial {
+	switch err := t.checkEmptied(ctx, client, new(catalog.Catalog)); {
+	case err != nil && !errors.Is(err, errCatalogDenied):
 		return err
+	case t.partial:
+		return nil
 	}
 	const accept = "pass formats.Partial() to formats.Rows"
 	r := changetopic.Reader{Client: client, Timeout: requestTimeout, Accept: accept, Group: group, Registry: t.registry}
@@ -33,13 +61,29 @@ func (t *rowTable) check(ctx context.Context, client *kgo.Client, group string) 
 	return err
 }
 
+// watchEmptied repeats checkEmptied while the application runs. A failed request is only tried again.
+func (t *rowTable) watchEmptied(ctx context.Context, client *kgo.Client) error {
+	c := new(catalog.Catalog)
+	for retry.Sleep(ctx, catalogInterval) == nil {
+		switch err := t.checkEmptied(ctx, client, c); {
+		case errors.Is(err, errEmptied):
+			return err
+		case errors.Is(err, errCatalogDenied): // each further request would add a denial to the broker's log
+			<-ctx.Done()
+		}
+	}
+	return nil
+}
+
 // checkEmptied fails if the topic still has the records of a SQL table that has been emptied. TRUNCATE writes no record,
-// and only notes offsets in SQL's catalog.
-func (t *rowTable) checkEmptied(ctx context.Context, client *kgo.Client) error {
-	c, err := readCatalog(ctx, client)
-	if errors.Is(err, kerr.UnknownTopicOrPartition) || errclass.Denied(err) {
+// and only notes offsets in SQL's catalog. It first brings c up to date.
+func (t *rowTable) checkEmptied(ctx context.Context, client *kgo.Client, c *catalog.Catalog) error {
+	switch err := updateCatalog(ctx, client, c); {
+	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return nil
-	} else if err != nil {
+	case errclass.Denied(err):
+		return errCatalogDenied
+	case err != nil:
 		return fmt.Errorf("cannot read the catalog of SQL: %w", err)
 	}
 	name := t.table.Topic
@@ -55,30 +99,34 @@ func (t *rowTable) checkEmptied(ctx context.Context, client *kgo.Client) error {
 		emptied := table.Start.In(topic.Metadata().ID)
 		for _, partition := range slices.Sorted(maps.Keys(emptied)) {
 			if starts[name][partition].Offset < emptied[partition] {
-				return fmt.Errorf("the SQL table %s has been emptied, but its topic still has the former rows, before "+
+				return fmt.Errorf("the SQL table %s %w, but its topic still has the former rows, before "+
 					"offset %d of partition %d; delete them with `ottla topic delete-records`, and reset the application",
-					table.Name, emptied[partition], partition)
+					table.Name, errEmptied, emptied[partition], partition)
 			}
 		}
 	}
 	return nil
 }
 
-func readCatalog(ctx context.Context, client *kgo.Client) (*catalog.Catalog, error) {
+func updateCatalog(ctx context.Context, client *kgo.Client, c *catalog.Catalog) error {
 	admin := kadm.NewClient(client)
+	ends, err := admin.ListCommittedOffsets(ctx, catalog.Topic)
+	end := ends[catalog.Topic][0].Offset
+	if err := cmp.Or(err, ends.Error()); err != nil || end <= c.Next {
+		return err
+	}
 	starts, err := admin.ListStartOffsets(ctx, catalog.Topic)
 	if err := cmp.Or(err, starts.Error()); err != nil {
-		return nil, err
+		return err
 	}
-	ends, err := admin.ListCommittedOffsets(ctx, catalog.Topic)
-	if err := cmp.Or(err, ends.Error()); err != nil {
-		return nil, err
-	}
-	c := new(catalog.Catalog)
 	topic := fetch.NewTopic(fetch.Via(client), catalog.Topic)
-	bounds := fetch.Range{From: fetch.At(starts[catalog.Topic][0].Offset), To: ends[catalog.Topic][0].Offset}
-	return c, fetch.ReadRange(ctx, topic, 0, bounds, fetch.Config{Timeout: requestTimeout}, func(r *kgo.Record) error {
+	bounds := fetch.Range{From: fetch.At(max(c.Next, starts[catalog.Topic][0].Offset)), To: end}
+	err = fetch.ReadRange(ctx, topic, 0, bounds, fetch.Config{Timeout: requestTimeout}, func(r *kgo.Record) error {
 		_ = c.Apply(r) // the runners report an invalid entry
 		return nil
 	})
+	if err == nil {
+		c.Next = end // the last offsets may have no records
+	}
+	return err
 }

@@ -2,7 +2,9 @@ package formats
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -20,6 +22,8 @@ import (
 	"ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/test/changetest"
 	"ottla.dev/ottla/ottlatest"
 	"ottla.dev/ottla/streams"
@@ -510,6 +514,11 @@ func TestRowsOnACluster(t *testing.T) {
 	produce("t", event("u", "a", 2, unchanged))
 	produce("clicks", raw("a", `{"total":10}`))
 
+	config := func(id string) streams.Config {
+		cfg := streams.Config{ID: id, Client: []kgo.Opt{brokers}, StateDir: t.TempDir(), ToEnd: true}
+		cfg.Logger = slog.New(slog.DiscardHandler)
+		return cfg
+	}
 	run := func(id string, global bool, opts ...Option) (got []order, _ error) {
 		b := streams.NewBuilder()
 		topic := Rows[string, order](nil, "t", opts...)
@@ -522,9 +531,7 @@ func TestRowsOnACluster(t *testing.T) {
 			clicks = streams.JoinTable(clicks, streams.TableOf(b, topic), join)
 		}
 		clicks.Peek(func(_ string, o order) { got = append(got, o) })
-		cfg := streams.Config{ID: id, Client: []kgo.Opt{brokers}, StateDir: t.TempDir(), ToEnd: true}
-		cfg.Logger = slog.New(slog.DiscardHandler)
-		err := streams.Run(t.Context(), b, cfg)
+		err := streams.Run(t.Context(), b, config(id))
 		return got, err
 	}
 	for _, global := range []bool{false, true} {
@@ -545,5 +552,34 @@ func TestRowsOnACluster(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), "TOAST") {
 			t.Errorf("without the large value: got %v", err)
 		}
+	}
+
+	for want, accepted := range map[string][]string{`"t:events"`: nil, "<nil>": {"t:events"}} {
+		b := streams.NewBuilder()
+		streams.TableOf(b, streams.NewTopic("t", streams.String, Auto[struct{ Op string }](nil, "t-value")))
+		cfg := config("auto")
+		cfg.AcceptChanges = accepted
+		if err := streams.Run(t.Context(), b, cfg); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("Auto with an incomplete topic: got %v, want %s", err, want)
+		}
+	}
+
+	// SQL empties the table while the application runs.
+	type click struct{ Total int }
+	id := must(admin.ListTopics(t.Context(), "clicks"))["clicks"].ID
+	emptied := must(json.Marshal(sql.Start{TopicID: id[:], Offsets: map[int32]int64{0: 1}}))
+	entry := fmt.Sprintf(`{"version":1,"kind":"table","name":"c","id":"a","text":"","table":{"topic":"clicks",`+
+		`"columns":[{"name":"total","type":"integer"}],"start":%s}}`, emptied)
+	must(admin.CreateTopics(t.Context(), 1, 1, nil, catalog.Topic))
+	b := streams.NewBuilder()
+	streams.TableOf(b, Rows[string, click](nil, "clicks")).Stream().Peek(func(string, click) {
+		client.Produce(t.Context(), &kgo.Record{Topic: catalog.Topic, Key: []byte("c/a"), Value: []byte(entry)}, nil)
+	})
+	cfg := config("emptied")
+	cfg.ToEnd = false
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	if err := streams.Run(ctx, b, cfg); !errors.Is(err, errEmptied) {
+		t.Errorf("after TRUNCATE: got %v", err)
 	}
 }

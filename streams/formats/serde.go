@@ -70,6 +70,11 @@ func (s *serde[T]) Err() error              { return s.err }
 // Untyped lets package streams recognize change events.
 func (s *serde[T]) Untyped() streams.Serde[any] { return Auto[any](s.registry, s.subject) }
 
+// CheckComplete lets package streams check the topic of a table.
+func (s *serde[T]) CheckComplete(topic, accept string) graph.Check {
+	return checkEvents(s.registry, topic, accept)
+}
+
 // A setupError is a failure that is not the fault of a record. It matches graph.ErrUnavailable, which keeps it from the
 // error policy, but its text does not claim an outage.
 type setupError struct{ error }

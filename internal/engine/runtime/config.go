@@ -53,6 +53,9 @@ type Config struct {
 	AcceptChanges []string
 	// Checks are the front end's own checks of the cluster, which run before the instance joins its group.
 	Checks []func(ctx context.Context, client *kgo.Client, group string) error
+	// Watches run beside the workers until their context ends. An error stops the application. They cannot be
+	// combined with Shared, which closes their client.
+	Watches []func(ctx context.Context, client *kgo.Client) error
 	// StopAtLoss makes an application with state fail if an input or a changelog has lost records that its state
 	// includes. Otherwise the loss is reported, and the application continues.
 	StopAtLoss bool

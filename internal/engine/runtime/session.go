@@ -108,6 +108,9 @@ func (s *session) run(parent context.Context, c *conn) error {
 		start(func() error { return s.runGlobals(ctx, loaded) })
 	}
 	start(func() error { return s.monitor(ctx, c, loaded) })
+	for _, watch := range s.cfg.Watches {
+		start(func() error { return watch(ctx, c.cl) })
+	}
 	select {
 	case <-ctx.Done():
 	case <-loaded:

@@ -80,7 +80,8 @@ type Builder struct {
 	batch        int
 	frozen       atomic.Bool
 
-	checks           []Check
+	checks           []namedCheck
+	watches          []Watch
 	globalInspectors [][]Inspector // for each of globals
 }
 

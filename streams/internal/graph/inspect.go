@@ -15,11 +15,32 @@ import (
 // A Check tests the cluster before the application with a consumer group starts.
 type Check = func(ctx context.Context, client *kgo.Client, group string) error
 
-// AddCheck adds a check.
-func (b *Builder) AddCheck(c Check) { b.checks = append(b.checks, c) }
+// A Watch tests the cluster while the application runs. It returns when the test fails or ctx ends.
+type Watch = func(ctx context.Context, client *kgo.Client) error
 
-// Checks returns the checks of the program.
-func (b *Builder) Checks() []Check { return b.checks }
+type namedCheck struct {
+	entry string
+	run   Check
+}
+
+// AddCheck adds a check. entry is the entry of Options.AcceptChanges that turns it off, or "".
+func (b *Builder) AddCheck(entry string, c Check) { b.checks = append(b.checks, namedCheck{entry, c}) }
+
+// Checks returns the checks of the program that the accepted entries leave on.
+func (b *Builder) Checks(accepted []string) (checks []Check) {
+	for _, c := range b.checks {
+		if c.entry == "" || !slices.Contains(accepted, c.entry) {
+			checks = append(checks, c.run)
+		}
+	}
+	return checks
+}
+
+// AddWatch adds a watch.
+func (b *Builder) AddWatch(w Watch) { b.watches = append(b.watches, w) }
+
+// Watches returns the watches of the program.
+func (b *Builder) Watches() []Watch { return b.watches }
 
 // An Inspector returns a test of a topic's records for one goroutine, or nil if the program needs none.
 type Inspector func(Inspection) func([]topology.Record) error
