@@ -17,7 +17,10 @@ import (
 // sorting a large table.
 const timeout = 15 * time.Minute
 
-const omitProperty = "ottla.omit.unknown.types"
+const (
+	omitProperty     = "ottla.omit.unknown.types"
+	truncateProperty = "ottla.truncate.times"
+)
 
 // earlierDefaults returns the settings with which a source of an earlier release goes on as before.
 func earlierDefaults() []connect.EarlierDefault {
@@ -34,6 +37,14 @@ func earlierDefaults() []connect.EarlierDefault {
 			Value:    "true",
 			Applies:  applies(func(s *settings) bool { return s.target.Dialect == database.Postgres }),
 			Risk:     "the records lack columns such as arrays and intervals",
+		},
+		// In a record without a schema, SQL reads an exact value as text, which a column of milliseconds rejects.
+		{
+			Version:  1,
+			Property: truncateProperty,
+			Value:    "true",
+			Applies:  applies(func(s *settings) bool { return s.target.Dialect != database.SQLite }),
+			Risk:     "a time loses its digits beyond milliseconds",
 		},
 		{
 			Version:  1,
@@ -227,6 +238,13 @@ func recordProperties() connect.ConfigDef {
 			Default: "false",
 			Group:   group,
 			Doc:     "Whether PostgreSQL's arrays and other unknown types are left out, as by Confluent's source.",
+		},
+		{
+			Name:    truncateProperty,
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Group:   group,
+			Doc:     "Whether a time loses its digits beyond milliseconds, which are otherwise in the header `__ottla.exact`.",
 		},
 		{
 			Name:   "numeric.mapping",

@@ -41,6 +41,7 @@ func (s *settings) calendar(
 	zone *time.Location, layout string, infinite [2]time.Time, convert func(time.Time) (any, error),
 ) decoder {
 	julian := s.String("date.calendar.system") == "LEGACY" && s.target.Dialect != database.SQLite
+	truncates := s.Bool(truncateProperty)
 	return func(v any) (any, error) {
 		t, err := s.instant(v, zone)
 		if err == nil {
@@ -52,6 +53,9 @@ func (s *settings) calendar(
 				inCalendar = database.FromJulian(t)
 			}
 			value, err := convert(inCalendar)
+			if truncates {
+				t = t.Truncate(time.Millisecond)
+			}
 			// Connect's types have only milliseconds, and readers take them for Gregorian dates.
 			if at, isLogical := value.(time.Time); isLogical && !at.Equal(t) {
 				return exactvalue.Value{StandIn: at, Text: database.FormatTime(t, layout)}, nil
@@ -111,7 +115,7 @@ func (s *settings) decodeClock(v any) (any, error) {
 		clock = (clock - offset + day) % day
 	}
 	value := time.UnixMilli(clock.Milliseconds()).UTC()
-	isWhole := clock%time.Millisecond == 0
+	isWhole := clock%time.Millisecond == 0 || s.Bool(truncateProperty)
 	switch {
 	case zoned && (offset != 0 || !isWhole):
 		return exactvalue.Value{StandIn: value, Text: database.Text(v), Equivalent: isWhole}, nil
