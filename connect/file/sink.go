@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/logical"
 	"ottla.dev/ottla/internal/text/rawjson"
 )
 
@@ -28,8 +29,9 @@ type sink struct {
 	buf  []byte
 
 	asJSON  bool
-	journal *journal // nil for standard output
-	failed  bool     // the last Put has failed, and may have written some of its records
+	exact   logical.Converter // only puts exact values in place of their stand-ins
+	journal *journal          // nil for standard output
+	failed  bool              // the last Put has failed, and may have written some of its records
 }
 
 // validateSink only warns, because the task may run on another worker.
@@ -58,6 +60,7 @@ func validateSink(_ context.Context, env connect.Env) []connect.Problem {
 func openSink(_ context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
 	s := &sink{host: env.Host, name: env.Config.String("file"), task: task}
 	s.asJSON = env.Config.String(structuresProperty) == "json"
+	s.exact = logical.Converter{Selects: func([]string, *connect.Schema) bool { return false }, ClocksAsText: true}
 	if s.name != "" {
 		s.journal = newJournal(env, s.name)
 		if err := s.open(); err != nil {
@@ -155,7 +158,11 @@ func (s *sink) appendValue(dst []byte, r *connect.SinkRecord) ([]byte, error) {
 	switch r.Value.(type) {
 	case *connect.Struct, connect.Map, []any:
 		if s.asJSON {
-			text, err := rawjson.Marshal(r.Value)
+			exact, err := s.exact.Record(r)
+			if err != nil {
+				return dst, err
+			}
+			text, err := rawjson.Marshal(exact.Value)
 			return append(dst, text...), err
 		}
 	}

@@ -36,7 +36,7 @@ func (c *Converter) exact(f exactvalue.Field) (any, error) {
 		}
 	}
 	// Connect's Time is an instant on the first day of 1970, and a target has given the field the type for that.
-	if f.Schema != nil && f.Schema.Name == connect.TimeName {
+	if f.Schema != nil && f.Schema.Name == connect.TimeName && !c.ClocksAsText {
 		if t, err := time.Parse(time.DateTime, "1970-01-01 "+f.Text); err == nil {
 			return exact{t.Format(time.RFC3339Nano)}, nil
 		}

@@ -31,6 +31,8 @@ type Converter struct {
 	KeepsStandIns bool
 	// NativeTimes makes a time.Time, and not text, of a date and of a timestamp in milliseconds.
 	NativeTimes bool
+	// ClocksAsText is set by a sink that writes Connect's Time without a date, so its exact value gets none either.
+	ClocksAsText bool
 	// Special, if set, returns the value for the text of a decimal that is not a number, such as NaN.
 	Special func(text string) any
 
