@@ -44,7 +44,8 @@ func extractNewRecordState() plugin {
 				Type:    connect.PropertyBoolean,
 				Default: "false",
 				Doc: "Whether a sink gets no truncate events, and so keeps the truncated rows. " +
-					"If this is not set, it gets them unless deletes are dropped.",
+					"If this is not set, it gets them unless deletes are dropped, and rejects one whose topic is " +
+					"not named after its table.",
 				UnsetDiffers: true,
 			},
 			{Name: "add.fields", Type: connect.PropertyList, Doc: list + "to the row."},
@@ -172,12 +173,13 @@ func (l located) value(event *connect.Struct) any {
 }
 
 type unwrapper struct {
-	deletes         string // tombstone, delete-to-tombstone, drop or rewrite
-	keepTombstones  bool
-	keepTruncations bool
-	defaults        bool
-	fields, headers []reference
-	routeBy         string
+	deletes           string // tombstone, delete-to-tombstone, drop or rewrite
+	keepTombstones    bool
+	keepTruncations   bool
+	truncationsStated bool
+	defaults          bool
+	fields, headers   []reference
+	routeBy           string
 
 	dropHeader                string
 	dropFromKey, dropRequired bool
@@ -210,8 +212,9 @@ func newUnwrapper(env connect.Env) (connect.Transform, error) {
 		t.deletes = strings.Replace(cfg.String("delete.handling.mode"), "none", "tombstone", 1)
 		t.keepTombstones = !cfg.Bool("drop.tombstones")
 	}
+	t.truncationsStated = cfg.IsSet(dropTruncations)
 	t.keepTruncations = !cfg.Bool(dropTruncations) &&
-		(cfg.IsSet(dropTruncations) || t.deletes != "drop" || t.keepTombstones)
+		(t.truncationsStated || t.deletes != "drop" || t.keepTombstones)
 	t.defaults = cfg.Bool(replaceNull)
 	var fieldsErr, headersErr error
 	t.fields, fieldsErr = parseReferences(cfg.String("add.fields.prefix"), cfg.List("add.fields"))

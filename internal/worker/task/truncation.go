@@ -15,8 +15,8 @@ import (
 // A truncationKeeper is a transform that drops truncate events only because they have no row.
 type truncationKeeper interface {
 	// KeepTruncation reports whether a record that Apply has dropped is a truncate event that a sink should get, and
-	// then changes it to the form for the sink.
-	KeepTruncation(r *connect.Record) bool
+	// then changes it to the form for the sink. The error is why a sink that takes the event must not apply it.
+	KeepTruncation(r *connect.Record, topic string) (bool, error)
 }
 
 // A truncationTaker is a sink for which NeedsAllRows does not tell whether it handles the truncate events of a topic.
@@ -28,7 +28,11 @@ type truncationTaker interface {
 func (p *pipeline) keepTruncation(r *connect.Record, from *connect.Origin, index int) (bool, *RecordError) {
 	dropping := &p.steps[index]
 	keeper, canKeep := dropping.transform.(truncationKeeper)
-	if from == nil || !canKeep || !keeper.KeepTruncation(r) {
+	if from == nil || !canKeep {
+		return false, nil
+	}
+	isTruncation, ambiguous := keeper.KeepTruncation(r, from.Topic)
+	if !isTruncation {
 		return false, nil
 	}
 	fail := func(err error) (bool, *RecordError) {
@@ -40,6 +44,9 @@ func (p *pipeline) keepTruncation(r *connect.Record, from *connect.Origin, index
 		} else if !takes {
 			return false, nil
 		}
+	}
+	if ambiguous != nil {
+		return fail(ambiguous)
 	}
 	for i, s := range p.steps[index:] {
 		if s.predicate != nil && s.predicate.Test(r) == s.Negate {
