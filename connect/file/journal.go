@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/badrecord"
 )
 
 // A crash between a write and the commit of its offsets makes the worker deliver the records again, and a crash within
@@ -53,6 +54,7 @@ type written struct {
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
 	Epoch     int32  `json:"leader_epoch"`
+	Lineage   string `json:"lineage,omitempty"` // of the group's offset; see badrecord.LineageTask
 }
 
 // journalHeader is the first line of a journal's content. The lines of the write follow it.
@@ -162,10 +164,40 @@ func (j *journal) read() (header journalHeader, lines []byte, ok bool) {
 	return header, lines, ok && header.Start >= 0
 }
 
+// followResets forgets the last record of each partition whose offset a user has reset since that record was written.
+func (j *journal) followResets(task connect.SinkTask, records []*connect.SinkRecord) error {
+	worker, hasLineages := task.(badrecord.LineageTask)
+	for i, r := range records {
+		if !hasLineages || i > 0 && r.Origin.TopicPartition == records[i-1].Origin.TopicPartition {
+			continue
+		}
+		lineage, err := worker.Lineage(r.Origin.TopicPartition)
+		if err != nil {
+			return err
+		}
+		if w := j.lastOf(r); w.Lineage != lineage {
+			w.Lineage = lineage
+			w.Offset = -1
+		}
+	}
+	return nil
+}
+
 // admit reports whether the sink's file lacks a record, and counts it as written. A record with a later leader epoch is
 // new in any case, because the log may have been truncated. So is a record without a topic ID, whose topic may have
 // been created again.
 func (j *journal) admit(r *connect.SinkRecord) bool {
+	w := j.lastOf(r)
+	if r.Origin.Offset <= w.Offset && r.LeaderEpoch <= w.Epoch && r.Assignment.TopicID != [16]byte{} {
+		return false
+	}
+	w.Offset = r.Origin.Offset
+	w.Epoch = r.LeaderEpoch
+	return true
+}
+
+// lastOf returns the entry of a record's partition.
+func (j *journal) lastOf(r *connect.SinkRecord) *written {
 	key := partitionKey{r.Origin.TopicPartition, r.Assignment.TopicID}
 	if j.last == nil || key != j.lastKey {
 		j.lastKey = key
@@ -176,13 +208,7 @@ func (j *journal) admit(r *connect.SinkRecord) bool {
 		j.last = &written{Topic: key.Topic, TopicID: id[:], Partition: key.Partition, Offset: -1}
 		j.partitions[key] = j.last
 	}
-	w := j.last
-	if r.Origin.Offset <= w.Offset && r.LeaderEpoch <= w.Epoch && key.id != [16]byte{} {
-		return false
-	}
-	w.Offset = r.Origin.Offset
-	w.Epoch = r.LeaderEpoch
-	return true
+	return j.last
 }
 
 // record stores lines that are about to be appended to out, with the offsets that admit has counted.

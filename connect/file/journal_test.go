@@ -9,11 +9,18 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 )
 
+type taskWithLineage struct {
+	connect.SinkTask
+	lineage string
+}
+
+func (t taskWithLineage) Lineage(connect.TopicPartition) (string, error) { return t.lineage, nil }
+
 func TestSinkWritesEachRecordOnce(t *testing.T) {
 	const written = "one\ntwo\nthree\n"
 	// put runs a task that gets records from offset 0 on, and does not commit.
-	put := func(t *testing.T, path string, epoch int32, batches ...[]string) *sink {
-		s, err := openSink(t.Context(), sinkEnv(t, path), nil)
+	put := func(t *testing.T, path string, epoch int32, lineage string, batches ...[]string) *sink {
+		s, err := openSink(t.Context(), sinkEnv(t, path), taskWithLineage{lineage: "first" + lineage})
 		check(t, err)
 		var offset int64
 		for _, values := range batches {
@@ -38,9 +45,10 @@ func TestSinkWritesEachRecordOnce(t *testing.T) {
 		return nil
 	}
 	for name, c := range map[string]struct {
-		then  func(*sink) error
-		epoch int32
-		want  string // before the new line
+		then    func(*sink) error
+		epoch   int32
+		lineage string
+		want    string // before the new line
 	}{
 		"a crash before the commit": {then: cutAt(len(written)), want: written},
 		"a crash within a write":    {then: cutAt(len("one\ntwo\nth")), want: written},
@@ -48,14 +56,15 @@ func TestSinkWritesEachRecordOnce(t *testing.T) {
 		"an emptied file":           {then: cutAt(0), want: written},
 		"a truncated log":           {then: cutAt(len(written)), epoch: 1, want: written + written},
 		"a reset after a stop":      {then: stop, want: written + written},
+		"a reset after a crash":     {then: cutAt(len(written)), lineage: "reset", want: written + written},
 		"another program's line": {
 			then: func(s *sink) error { return os.WriteFile(s.name, []byte(written+"other"), 0o600) },
 			want: written + "other\n",
 		},
 	} {
 		path := filepath.Join(t.TempDir(), "out")
-		check(t, c.then(put(t, path, 0, []string{"one"}, []string{"two", "three"})))
-		put(t, path, c.epoch, []string{"one", "two"}, []string{"three", "new"})
+		check(t, c.then(put(t, path, 0, "", []string{"one"}, []string{"two", "three"})))
+		put(t, path, c.epoch, c.lineage, []string{"one", "two"}, []string{"three", "new"})
 		if got, err := os.ReadFile(path); string(got) != c.want+"new\n" {
 			t.Errorf("%s: got %q, %v", name, got, err)
 		}

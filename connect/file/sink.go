@@ -116,6 +116,9 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) (err erro
 		return err
 	}
 	defer s.journal.end()
+	if err := s.journal.followResets(s.task, records); err != nil {
+		return err
+	}
 	if err := s.append(ctx, records, s.journal); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
@@ -15,12 +16,6 @@ import (
 // nothing, but an insert would duplicate its row or violate the key. A sink that inserts therefore stores how far it has
 // written each partition in stateTable, in the transaction of the rows, and skips the records before that offset. The
 // entry is locked, so this also holds for a task that has lost its partitions without noticing.
-
-// A lineageTask tells a repetition after a crash from a reset of the offsets, after which records are written again.
-type lineageTask interface {
-	// Lineage returns an ID that changes when a tool sets the partition's offset. It is empty if that is unknown.
-	Lineage(partition connect.TopicPartition) (string, error)
-}
 
 // progress is the content of an entry of kindOffset.
 type progress struct {
@@ -50,7 +45,7 @@ type writtenPartitions map[connect.TopicPartition]*writtenPartition
 // partitionsToTrack returns the partitions of the changes, or nil if the sink stores no offsets. It must not be called
 // in a transaction.
 func (s *sink) partitionsToTrack(ctx context.Context, changes []change) (writtenPartitions, error) {
-	worker, hasLineages := s.task.(lineageTask)
+	worker, hasLineages := s.task.(badrecord.LineageTask)
 	if s.op != database.Insert || !hasLineages {
 		return nil, nil
 	}
