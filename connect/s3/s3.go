@@ -97,8 +97,8 @@ func earlierDefaults() []connect.EarlierDefault {
 	}
 	return []connect.EarlierDefault{
 		{
-			Version: 1, Property: indexProperty, Value: "never", Applies: hasCompanions,
-			Risk: "the S3 source cannot restore timestamps, binary headers, or the order of records across directories",
+			Version: 1, Property: indexProperty, Value: "never", // any record with exact values would start an index
+			Risk: "the S3 source cannot restore exact values, timestamps, binary headers, or the order of records",
 		},
 		{
 			Version: 1, Property: typesProperty, Value: "avro", Applies: has("format.class", "ParquetFormat"),
