@@ -37,11 +37,13 @@ var (
 // Plugins returns the directory source and the SpoolDir sources.
 func Plugins() connect.Plugins {
 	const spool = "com.github.jcustenborder.kafka.connect.spooldir."
+	spoolCSV := connector(spool+"SpoolDirCsvSourceConnector", "SpoolDir CSV source", spoolCSVDoc+"\n"+spoolDoc,
+		spoolCSVDef(), spoolCSVSettings)
+	spoolCSV.EarlierDefaults = append(spoolCSV.EarlierDefaults, earlierEscape())
 	return connect.Plugins{Connectors: []connect.Connector{
 		connector("ottla.connect.directory.DirectorySourceConnector",
 			"Directory source", ownDoc, ownDef(), ownSettings),
-		connector(spool+"SpoolDirCsvSourceConnector", "SpoolDir CSV source", spoolCSVDoc+"\n"+spoolDoc, spoolCSVDef(),
-			spoolCSVSettings),
+		spoolCSV,
 		connector(
 			spool+"SpoolDirSchemaLessJsonSourceConnector",
 			"SpoolDir JSON source",

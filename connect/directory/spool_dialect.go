@@ -110,3 +110,14 @@ func (d dialect) toggle(r *row, line []rune, i int) {
 		r.cell = utf8.AppendRune(r.cell, d.quote)
 	}
 }
+
+// earlierEscape keeps an existing connector reading files whose writer puts a backslash before any special character.
+func earlierEscape() connect.EarlierDefault {
+	return connect.EarlierDefault{
+		Version:  1,
+		Property: "csv.escape.char",
+		Value:    "92",
+		Applies:  func(c connect.Config) bool { return !c.Bool("csv.rfc.4180.parser.enabled") },
+		Risk:     `a cell such as C:\temp loses its backslash`,
+	}
+}
