@@ -63,7 +63,7 @@ func JSON() connect.Plugin[connect.Converter] {
 			},
 			converterType(),
 		},
-		EarlierDefaults: EarlierUnknownFields("schema.content"),
+		EarlierDefaults: earlierJSONDefaults(),
 		New:             newJSON,
 	}
 }
@@ -94,6 +94,21 @@ func EarlierUnknownFields(properties ...string) []connect.EarlierDefault {
 		Version: 1, Property: UnknownFieldsProperty, Value: "ignore", Applies: hasChosenSchema,
 		Risk: "a value for which the schema has no field is dropped",
 	}}
+}
+
+// earlierJSONDefaults also covers a sink that reads envelopes, whose producer may write more than its schema declares.
+// The records of `ottla connect capture` always match their schemas.
+func earlierJSONDefaults() []connect.EarlierDefault {
+	defaults := EarlierUnknownFields("schema.content")
+	hasChosenSchema := defaults[0].Applies
+	defaults[0].Applies = func(c connect.Config) bool {
+		config := c.Original()
+		isSink := config["topics"] != "" || config["topics.regex"] != ""
+		readsEnvelopes := strings.Contains(config["value.converter"], "JsonConverter") &&
+			!strings.EqualFold(config["value.converter.schemas.enable"], "false")
+		return hasChosenSchema(c) || isSink && readsEnvelopes && config["ottla.copy.of"] == ""
+	}
+	return defaults
 }
 
 type jsonConverter struct {
