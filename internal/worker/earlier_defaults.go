@@ -85,6 +85,10 @@ func (w *Worker) storeEarlierDefaults(ctx context.Context, c store.Connector) {
 	if len(config) == len(c.Config) || w.isUntouchedSinceRestore(c) { // a new revision would end warnOfRestore
 		return
 	}
+	// The defaults that a connector needs can depend on a value that is missing for now, such as a URL in a secret file.
+	if _, _, unresolved := w.resolve(c.Config); len(unresolved) > 0 {
+		return
+	}
 	owner, err := w.configOwner(c)
 	var signature string
 	if err == nil && w.cfg.Owners != nil {

@@ -3,6 +3,8 @@ package worker_test
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -76,4 +78,34 @@ func TestExistingConnectorsKeepAnEarlierDefault(t *testing.T) {
 	// The property is added only once.
 	w.Put("running", config)
 	awaitMode("running=strict")
+}
+
+func TestEarlierDefaultsWaitForAMissingSecret(t *testing.T) {
+	r := newRig(t)
+	release := func(earlier ...connect.EarlierDefault) *workertest.Worker {
+		return workertest.Start(t, r.props, connect.Plugins{Connectors: []connect.Connector{{
+			Class:           "Secret",
+			Config:          connect.ConfigDef{{Name: "url", Type: connect.PropertyPassword}},
+			EarlierDefaults: earlier,
+			Source: func(ctx context.Context, _ connect.Env, _ connect.SourceTask) error {
+				<-ctx.Done()
+				return nil
+			},
+		}}})
+	}
+	path := filepath.Join(t.TempDir(), "secrets.properties")
+	equal(t, os.WriteFile(path, []byte("url=postgres\n"), 0o600), nil)
+	old := release()
+	old.Put("source", props{"connector.class": "Secret", "url": "${file:" + path + ":url}"})
+	old.Stop()
+
+	equal(t, os.Rename(path, path+".away"), nil)
+	w := release(connect.EarlierDefault{Version: 1, Property: "all", Value: "kept"}, connect.EarlierDefault{
+		Version: 1, Property: "some", Value: "kept",
+		Applies: func(cfg connect.Config) bool { return cfg.String("url") == "postgres" },
+	})
+	awaitBody(t, w.URL, "/connectors/source/status", "FAILED")
+	equal(t, os.Rename(path+".away", path), nil)
+	w.Do("POST", "/connectors/source/restart", nil, nil)
+	awaitBody(t, w.URL, "/connectors/source/config", `"some":"kept"`)
 }
