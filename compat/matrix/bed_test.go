@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/testbed/mongobed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -26,6 +26,7 @@ import (
 type bed struct {
 	*testing.T
 	exe, dir string
+	flags    []string // of the node
 	at       testbed.Addresses
 	console  string
 	worker   testbed.REST
@@ -46,20 +47,34 @@ type bed struct {
 const bucket = "archive"
 
 func startBed(t *testing.T) *bed {
-	b := &bed{T: t, exe: testbed.Ottla(t), dir: t.TempDir(), at: testbed.FreeAddresses(t), api: startReceiver(t)}
+	b := newBed(t)
+	b.serve(testbed.Ottla(t))
+	return b
+}
+
+// newBed returns a bed whose node does not run yet.
+func newBed(t *testing.T) *bed {
+	b := &bed{T: t, dir: t.TempDir(), at: testbed.FreeAddresses(t), api: startReceiver(t)}
 	b.console = testbed.FreeAddr(t)
 	b.worker = testbed.REST{TB: t, URL: "http://" + b.at.Connect}
 	// These settings only shorten the waits. The test sees that a sink is done when its offsets are committed.
 	worker := testbed.WriteProperties(t, settings{"offset.flush.interval.ms": "200", "session.timeout.ms": "60000"})
-	node := testbed.Start(t, b.command(t.Context(), slices.Concat([]string{"serve"}, b.at.Flags(t), []string{
-		"--set", "ottla.http.listener=" + b.console, "--set", "ottla.connect.config=" + worker,
+	b.flags = append(b.at.Flags(t),
+		"--set", "ottla.http.listener="+b.console, "--set", "ottla.connect.config="+worker,
 		"--set", "group.initial.rebalance.delay.ms=0",
 		"--set", "offsets.topic.num.partitions=2", "--set", "transaction.state.log.num.partitions=2",
-	})...))
-	node.Await(t, "the worker is healthy", func() error { return b.worker.Try("GET", "/health", nil, nil) })
-	b.client = testbed.Client(t, b.at.Broker)
-	b.admin = kadm.NewClient(b.client)
+	)
 	return b
+}
+
+// serve starts the node with a program, which then runs the commands too.
+func (b *bed) serve(exe string) *process.Process {
+	b.exe = exe
+	node := testbed.Start(b.T, b.command(b.Context(), append([]string{"serve"}, b.flags...)...))
+	node.Await(b.T, "the worker is healthy", func() error { return b.worker.Try("GET", "/health", nil, nil) })
+	b.client = testbed.Client(b.T, b.at.Broker)
+	b.admin = kadm.NewClient(b.client)
+	return node
 }
 
 func (b *bed) startServers() {

@@ -12,7 +12,7 @@ readonly SHARDS='
 numbers    |alone | 1|binary size, idle memory and time to the first acknowledgement
 containers |alone | 4|the image in Podman: alone, with Compose, with Testcontainers, and with Helm
 diff       |alone | 6|the same requests to Ottla and to a live Apache Kafka
-upgrades   |alone | 2|rolling upgrades from the latest release
+upgrades   |alone | 4|rolling upgrades from the latest release, and its connectors through an upgrade
 lifecycle  |alone | 7|a secured cluster through an upgrade, a rollback, a restore and a switch-over
 released   |alone | 2|the names and the stored data of the releases
 migrate    |alone | 8|migration from Apache Kafka in place
@@ -78,6 +78,7 @@ cutovers    compat/pipeline  Cutover|LaterTarget|Renamed|Swap|ValuesReadBack
 pipelines   compat/pipeline
 lifecycle   compat/company
 copies      compat/migrations
+upgrades    compat/matrix    ^TestUpgrade
 matrix      compat/matrix
 spark       compat/.*        ^TestSpark
 lake        compat/lake
