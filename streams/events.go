@@ -162,7 +162,8 @@ func (g *eventGuard[V]) hasStandIn(r *topology.Record) bool {
 	all, _ := change.ParseExacts(r.Headers[i].Value)
 	text := strings.ToLower(string(g.asProgramSees(r)))
 	return slices.ContainsFunc(all, func(e change.Exact) bool {
-		return !e.Equivalent && !isFineTime(e.Text) &&
+		// A program that reads Protobuf expects an empty slice or map for NULL.
+		return !e.Equivalent && !e.Null && !isFineTime(e.Text) &&
 			strings.Contains(text, `"`+strings.ToLower(e.Path[len(e.Path)-1])+`":`)
 	})
 }

@@ -117,6 +117,7 @@ func (g *generator) parse(text string) (*format.Avro, error) {
 		{Name: "ignore.default.for.nullables"},
 		{Name: "connect.meta.data", Default: "true"},
 		{Name: "enhanced.avro.schema.support"},
+		{Name: "ottla.logical.type.names"},
 	}.Parse(nil)
 	if g.decode, err = codec.Avro(defaults).Decoder(schema); err != nil { // it rejects recursion, which compile relies on
 		return nil, err

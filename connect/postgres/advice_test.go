@@ -72,10 +72,3 @@ func staleWarnings(d *database) {
 	d.stop(s)
 	d.exec(dropSlotSQL(d.name))
 }
-
-func nullArrayInProtobuf(d *database) {
-	d.exec("CREATE TABLE t (id int PRIMARY KEY, tags text[]); INSERT INTO t VALUES (1, NULL)")
-	d.config["value.converter"] = "io.confluent.connect.protobuf.ProtobufConverter"
-	d.expect(d.start(nil), "t r [1, null] last")
-	d.awaitWarning("NULL in column public.t.tags is written as empty")
-}

@@ -42,7 +42,6 @@ func TestOperation(t *testing.T) {
 		"options":             options,
 		"inexact_values":      inexactValues,
 		"unsent_value":        unsentValue,
-		"null_array":          nullArrayInProtobuf,
 		"bad_value":           badValue,
 		"keyless":             keylessTables, "stale_warnings": staleWarnings,
 		"crash": serverCrash, "exactly_once": exactlyOnce,

@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
-	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/connect/internal/cdc"
 )
@@ -97,11 +95,6 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 				"column %s.%s is left out, because its type %s is not supported; "+
 					"set %s=true, or add it to column.exclude.list", rel.id, a.name, typ.name, unknownsAsTextProperty))
 		}
-		if t.IncludesColumn(rel.id, a.name) && t.losesNull(described[i].Schema) {
-			conditions = append(conditions, fmt.Sprintf(
-				"NULL in column %s.%s is written as empty, because a Protobuf array or map cannot be null; "+
-					"make the column NOT NULL, exclude it, or use another value.converter", rel.id, a.name))
-		}
 	}
 	var err error
 	if result.Table, err = t.NewTable(rel.id, described, rel.key, t.sourceSchema); err != nil {
@@ -185,14 +178,6 @@ func (t *task) keepKeyDefaults(ctx context.Context, of *table) error {
 		of.Key.Fields[field].Schema = described.Schema
 	}
 	return nil
-}
-
-// losesNull reports whether the connector's converter writes null in a field like an empty value.
-func (s *settings) losesNull(field *connect.Schema) bool {
-	if field == nil || !field.Optional || field.Type != connect.TypeArray && field.Type != connect.TypeMap {
-		return false
-	}
-	return strings.Contains(strings.ToLower(s.cfg.Original()["value.converter"]), "protobuf")
 }
 
 // decode converts a row. Its errors do not contain values.

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math/big"
@@ -50,18 +51,22 @@ func (t *table) logicalType(a *format.Avro, physical parquet.Node) (parquet.Node
 		return physical, nil
 	}
 	// Debezium's timestamps are those of columns without a time zone.
-	switch a.Type + " " + a.Props.String("connect.name") {
+	switch a.Type + " " + cmp.Or(a.Props.String("logicalType"), a.Props.String("connect.name")) {
+	case "long timestamp-micros":
+		return parquet.Timestamp(parquet.Microsecond), nil
+	case "long timestamp-nanos":
+		return parquet.Timestamp(parquet.Nanosecond), nil
 	case "int io.debezium.time.Date":
 		return parquet.Date(), nil
-	case "long io.debezium.time.Timestamp":
+	case "long io.debezium.time.Timestamp", "long local-timestamp-millis":
 		return parquet.TimestampAdjusted(parquet.Millisecond, false), nil
-	case "long io.debezium.time.MicroTimestamp":
+	case "long io.debezium.time.MicroTimestamp", "long local-timestamp-micros":
 		return parquet.TimestampAdjusted(parquet.Microsecond, false), nil
-	case "long io.debezium.time.NanoTimestamp":
+	case "long io.debezium.time.NanoTimestamp", "long local-timestamp-nanos":
 		return parquet.TimestampAdjusted(parquet.Nanosecond, false), nil
 	case "int io.debezium.time.Time":
 		return t.timeOfDay(parquet.Millisecond, physical), nil
-	case "long io.debezium.time.MicroTime":
+	case "long io.debezium.time.MicroTime", "long time-micros":
 		return t.timeOfDay(parquet.Microsecond, physical), nil
 	case "long io.debezium.time.NanoTime":
 		return t.timeOfDay(parquet.Nanosecond, physical), nil

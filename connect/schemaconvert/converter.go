@@ -313,6 +313,12 @@ func (c *converter) ReturnExactValues() func() bool {
 	return func() bool { return c.hasExact }
 }
 
+// NullsWrittenAsEmpty returns the paths of the nulls that Encode has written as empty arrays or maps. The worker puts
+// them into the header of exact values.
+func (c *converter) NullsWrittenAsEmpty(value any) [][]string {
+	return c.codec.NullsWrittenAsEmpty(value)
+}
+
 func (c *converter) newDecoder(ctx context.Context, key decoderKey) (decode codec.Decoder, err error) {
 	id := key.id[:]
 	name := fmt.Sprint(binary.BigEndian.Uint32(id[1:]))

@@ -105,3 +105,56 @@ func TestAvroDropsNoFieldThatTheLatestSchemaLacks(t *testing.T) {
 		}
 	}
 }
+
+func TestAvroKeepsTheTimesThatConnectLacks(t *testing.T) {
+	r := start(t)
+	for logicalType, name := range map[string]string{
+		"time-micros": "MicroTime", "timestamp-micros": "MicroTimestamp", "timestamp-nanos": "NanoTimestamp",
+		"local-timestamp-millis": "Timestamp", "local-timestamp-micros": "MicroTimestamp",
+		"local-timestamp-nanos": "NanoTimestamp",
+	} {
+		field := `{"type":"long","logicalType":"` + logicalType + `"}`
+		text := `{"type":"record","name":"R","fields":[{"name":"at","type":` + field + `}]}`
+		data := append(r.register(logicalType, sr.TypeAvro, text), 14)
+
+		c := r.converter(Avro()).(*converter)
+		schema, value := r.decode(c, data)
+		if got := schema.Fields[0].Schema.Name; got != "io.debezium.time."+name || value != `{"at":7}` {
+			t.Errorf("%s is read as %s, with the name %q", logicalType, value, got)
+		}
+		if written, _, err := c.codec.Describe(schema); err != nil || !strings.Contains(written, field) {
+			t.Errorf("%s is written as %s (%v)", logicalType, written, err)
+		}
+		schema, _ = r.decode(r.converter(Avro(), typeNamesProperty+"=false"), data)
+		if got := schema.Fields[0].Schema; !got.Equal(of(connect.TypeInt64)) {
+			t.Errorf("with the earlier default, %s is read as %+v", logicalType, got)
+		}
+	}
+}
+
+func TestANullArrayInProtobufIsRestored(t *testing.T) {
+	r := start(t)
+	list := &connect.Schema{Type: connect.TypeArray, Value: of(connect.TypeInt32), Optional: true}
+	table := &connect.Schema{
+		Type: connect.TypeMap, Key: of(connect.TypeString), Value: of(connect.TypeInt32), Optional: true,
+	}
+	row := record("Row", "a-list", list, nil, "empty", list, []any{}, "table", table, nil, "grid", list, nil)
+	event := record("Event", "after", row.Schema, row)
+	c := r.converter(Protobuf(), "scrub.invalid.names=true").(*converter)
+	grid := exactvalue.NewHeader(`[{"path":["value","after","grid"],"text":"{{1},{2}}"}]`)
+	sent := connect.Record{Headers: []connect.Header{grid}}
+	if err := exactvalue.NoteNulls(&sent, c.NullsWrittenAsEmpty(event)); err != nil {
+		t.Fatal(err)
+	}
+
+	schema, value, err := c.Decode(t.Context(), connect.Target{}, r.encode(c, "t", event))
+	if err != nil {
+		t.Fatal(err)
+	}
+	received := connect.Record{ValueSchema: schema, Value: value, Headers: sent.Headers}
+	exactvalue.RestoreNulls(&received)
+	const want = `{"after":{"a_list":null,"empty":[],"table":null,"grid":[]}}`
+	if got := r.text(schema, received.Value); got != want || received.Headers[0].Value != grid.Value {
+		t.Errorf("got %s, with the headers %v", got, received.Headers)
+	}
+}

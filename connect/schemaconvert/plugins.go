@@ -60,6 +60,12 @@ func plugin(
 	}
 }
 
+const typeNamesProperty = "ottla.logical.type.names"
+
+func isSink(c connect.Config) bool {
+	return c.Original()["topics"] != "" || c.Original()["topics.regex"] != ""
+}
+
 // Avro returns io.confluent.connect.avro.AvroConverter.
 func Avro() connect.Plugin[connect.Converter] {
 	p := plugin("io.confluent.connect.avro.AvroConverter", avroDoc, format.TypeAvro, connect.ConfigDef{
@@ -72,9 +78,15 @@ func Avro() connect.Plugin[connect.Converter] {
 		unsupported("flatten.singleton.unions", "false", "Read a union of one type as that type."),
 		unsupported("discard.type.doc.default", "false", "Leave out the documentation and defaults of types."),
 		unsupported("allow.optional.map.keys", "false", "Write a map with optional string keys as an Avro map."),
+		configdef.Flag(typeNamesProperty, "true",
+			"Read the times and timestamps that Connect lacks, such as `timestamp-micros`, with Debezium's names."),
 		convert.UnknownFields(),
 	}, codec.Avro)
-	p.EarlierDefaults = convert.EarlierUnknownFields("use.latest.version", "use.schema.id")
+	p.EarlierDefaults = append(convert.EarlierUnknownFields("use.latest.version", "use.schema.id"),
+		connect.EarlierDefault{
+			Version: 1, Property: typeNamesProperty, Value: "false", Applies: isSink,
+			Risk: "a time or a timestamp in microseconds is written as a plain number",
+		})
 	return p
 }
 
@@ -96,7 +108,7 @@ func Protobuf() connect.Plugin[connect.Converter] {
 				"Read a wrapper message at the top level as a primitive."),
 			configdef.Flag("generate.index.for.unions", "true",
 				"Append the index of a oneof to the name of its field."),
-			configdef.Flag("ottla.logical.type.names", "false",
+			configdef.Flag(typeNamesProperty, "false",
 				"Write Debezium's logical types, such as dates, as `connect.name` and parameters in `confluent.field_meta`."),
 			configdef.Flag("int.for.enums", "false", "Read enums as numbers instead of names."),
 			unsupported("generalized.sum.type.support",

@@ -278,7 +278,7 @@ func avroPrimitive(s *connect.Schema, a *format.Avro) avroValue {
 
 // AvroFileDecoder is the reverse of AvroFile. Its function reads one record from the start of a block.
 func AvroFileDecoder(a *format.Avro) (*connect.Schema, func([]byte) (_ any, rest []byte, _ error), error) {
-	c := avroCodec{options: options{keepNulls: true}, metadata: true, enhanced: true}
+	c := avroCodec{options: options{keepNulls: true}, metadata: true, enhanced: true, namesTimes: true}
 	s, read, err := (&avroReader{avroCodec: c}).schema(a)
 	return s, func(data []byte) (any, []byte, error) {
 		in := avroInput{data: data, values: allowanceFor(data)}

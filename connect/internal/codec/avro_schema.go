@@ -32,6 +32,7 @@ type avroCodec struct {
 	options
 	metadata, enhanced bool
 	rejectsUnknown     bool // a value for which the target schema has no field is an error
+	namesTimes         bool // see nameTime
 }
 
 // avroDescriber makes an Avro schema from a Connect schema.
@@ -196,6 +197,10 @@ func (c avroCodec) defaults() treeCodec { return treeCodec{options: c.options, l
 // annotate adds attributes in the order of Confluent's converter, because another order would be
 // another schema with another ID.
 func (d *avroDescriber) annotate(a *format.Avro, s *connect.Schema) error {
+	s, timeType := unnameTime(s)
+	if timeType != "" {
+		a.Props = a.Props.With("logicalType", timeType)
+	}
 	if s.Name == connect.DecimalName {
 		precision, _ := strconv.Atoi(s.Parameter(precisionName))
 		a.Props = a.Props.With("scale", scaleOf(s)).With("precision", cmp.Or(precision, max(64, scaleOf(s))))
@@ -312,6 +317,9 @@ func (c avroCodec) primitiveFromAvro(a *format.Avro) (*connect.Schema, error) {
 		if a.Props.Int("precision") != 64 {
 			setParameter(s, precisionName, strconv.Itoa(a.Props.Int("precision")))
 		}
+	}
+	if c.namesTimes {
+		nameTime(s, a)
 	}
 	switch a.Type {
 	case "null":

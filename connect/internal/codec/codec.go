@@ -77,6 +77,7 @@ func Avro(c connect.Config) Codec {
 		metadata:       c.Bool("connect.meta.data"),
 		enhanced:       c.Bool("enhanced.avro.schema.support"),
 		rejectsUnknown: !strings.EqualFold(c.Original()[convert.UnknownFieldsProperty], "ignore"),
+		namesTimes:     c.Bool("ottla.logical.type.names"),
 	}}
 }
 

@@ -2,6 +2,7 @@ package codec
 
 import (
 	"math/big"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -96,4 +97,29 @@ func (e *ExactValues) float(f float64, text string) any {
 	digits, _, _ := strings.Cut(strconv.FormatFloat(f, 'e', 16, 64), "e")
 	isFloat := strings.Replace(digits, ".", "", 1) == d.Unscaled.String()
 	return exactvalue.Value{StandIn: f, Text: d.String(), Equivalent: isFloat}
+}
+
+// NullsWrittenAsEmpty returns the paths of a value's arrays and maps that are null, if the format has no null for them.
+func (c Codec) NullsWrittenAsEmpty(value any) (paths [][]string) {
+	if inner, isProtobuf := c.codec.(protoCodec); isProtobuf && !inner.nullIsZero {
+		return inner.appendNulls(nil, nil, value)
+	}
+	return nil
+}
+
+func (o options) appendNulls(paths [][]string, parent []string, value any) [][]string {
+	st, _ := value.(*connect.Struct)
+	if st == nil || isProtoUnion(st.Schema) { // a message has no field for a oneof
+		return paths
+	}
+	for i, f := range st.Schema.Fields {
+		isCollection := f.Schema.Type == connect.TypeArray || f.Schema.Type == connect.TypeMap
+		switch {
+		case isCollection && o.orDefault(f.Schema, st.Values[i]) == nil:
+			paths = append(paths, append(slices.Clip(parent), o.name(f.Name)))
+		case f.Schema.Type == connect.TypeStruct && st.Values[i] != nil:
+			paths = o.appendNulls(paths, append(slices.Clip(parent), o.name(f.Name)), st.Values[i])
+		}
+	}
+	return paths
 }

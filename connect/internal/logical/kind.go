@@ -56,6 +56,14 @@ func KindOf(s *connect.Schema) Kind {
 	}
 }
 
+// AvroTypeParameter has the logicalType of Avro from which a schema has got the name of one of Debezium's times.
+const AvroTypeParameter = "ottla.avro.logical.type"
+
+// IsInstant reports whether a schema with the name of one of Debezium's local timestamps has a time in UTC instead.
+func IsInstant(s *connect.Schema) bool {
+	return strings.HasPrefix(s.Parameter(AvroTypeParameter), "timestamp-")
+}
+
 const microsPerDay = int64(24 * time.Hour / time.Microsecond)
 
 var errMismatch = errors.New("the value does not match its schema")
@@ -95,6 +103,16 @@ func (c *Converter) leaf(s *connect.Schema) func(any) (any, error) {
 		}
 		return converted.Time().Format(time.RFC3339Nano), nil
 	}
+}
+
+// TimeText returns the text of a count whose schema has the kind Instant or Span.
+func TimeText(s *connect.Schema, count any) (text string, isTime bool) {
+	if kind := KindOf(s); kind != Instant && kind != Span {
+		return "", false
+	}
+	converted, err := new(Converter).leaf(s)(count)
+	text, isTime = converted.(string)
+	return text, isTime && err == nil
 }
 
 // variableDecimal does not go through SQL's numeric, which has fewer digits than PostgreSQL's.

@@ -28,6 +28,8 @@ type Exact struct {
 	// Equivalent means that the stand-in is the same quantity in another form, such as 1.5 for 1.50. A reader that
 	// cannot keep the form may use the stand-in.
 	Equivalent bool `json:"equivalent,omitempty"`
+	// Null means that the value is NULL, as for an array in Protobuf, whose stand-in is empty. Text is then unused.
+	Null bool `json:"null,omitempty"`
 }
 
 // Exacts is the content of an ExactHeader.

@@ -72,6 +72,9 @@ func (w exactWriter) append(dst []byte, json string, schema *Schema, all change.
 }
 
 func (w exactWriter) appendExact(dst []byte, standIn string, schema *Schema, e change.Exact) []byte {
+	if e.Null {
+		return append(dst, "null"...)
+	}
 	text := value.String(e.Text)
 	if schema == nil || !w.typed {
 		// Text would give a field another type than it has in the other records. A stand-in that is text is a time in

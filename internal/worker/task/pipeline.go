@@ -38,7 +38,8 @@ type pipeline struct {
 
 	// takesTruncations is that of a running sink. It is nil in a verification, which needs every truncate event.
 	takesTruncations func(topic string) (bool, error)
-	hasExact         func() bool // whether the value that was decoded last has exact values; may be nil
+	hasExact         func() bool                // whether the value that was decoded last has exact values; may be nil
+	nullsOf          func(value any) [][]string // the nulls that the value's converter cannot write; may be nil
 
 	normalizer connect.Normalizer
 	rawHeaders []connect.RawHeader // reused by decode
@@ -69,6 +70,9 @@ func newPipeline(cfg Config) (_ *pipeline, err error) {
 	p.choosePlain()
 	if c, ok := p.value.(interface{ ReturnExactValues() func() bool }); ok && s.IsSink() {
 		p.hasExact = c.ReturnExactValues()
+	}
+	if c, ok := p.value.(interface{ NullsWrittenAsEmpty(any) [][]string }); ok {
+		p.nullsOf = c.NullsWrittenAsEmpty
 	}
 	for _, st := range s.Steps {
 		p.steps = append(p.steps, step{st, open(st.Transform, cfg.Env, &err), open(st.Predicate, cfg.Env, &err)})
@@ -164,6 +168,9 @@ func (p *pipeline) encode(ctx context.Context, r *connect.Record, out *outgoing)
 	if out.Value, err = out.encode(ctx, p.value, connect.Target{Topic: r.Topic}, r.ValueSchema, r.Value); err != nil {
 		return false, p.converterError(connect.RoleValue, err)
 	}
+	if err := p.noteNulls(r); err != nil {
+		return false, p.converterError(connect.RoleValue, err)
+	}
 
 	out.headers = slices.Grow(out.headers[:0], len(r.Headers))[:len(r.Headers)]
 	out.Headers = out.headers
@@ -242,6 +249,7 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 			return false, p.converterError(connect.RoleHeader, err)
 		}
 	}
+	exactvalue.RestoreNulls(r)
 	if err := p.detachDecoded(r); err != nil {
 		return false, p.converterError(connect.RoleValue, err)
 	}

@@ -27,6 +27,17 @@ func (p *pipeline) encodeExact(header any) []byte {
 	return exactvalue.Bytes(header)
 }
 
+// noteNulls adds the nulls that the value's converter has written as something else to the header.
+func (p *pipeline) noteNulls(r *connect.Record) error {
+	if p.nullsOf == nil {
+		return nil
+	}
+	if paths := p.nullsOf(r.Value); paths != nil {
+		return exactvalue.NoteNulls(r, paths)
+	}
+	return nil
+}
+
 // detachDecoded moves the exact values that the value's converter has returned into the header, beside those that the
 // record has had in Kafka.
 func (p *pipeline) detachDecoded(r *connect.Record) error {
