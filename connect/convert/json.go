@@ -18,7 +18,7 @@ const maxScratch = 1 << 20
 
 const jsonDoc = `Converts to and from JSON, with the same bytes as Kafka's converter. Bytes are written in base64,
 dates as days, and times as milliseconds. Without a schema, a number that a float or an integer of 64 bits would change is
-read as a decimal, and written with all its digits.
+read as a decimal, and written with all its digits. A bare NaN or Infinity in an object or an array is read as a float.
 
 A value that does not fit its type is an error, where Kafka may read 0 or null. Java 17 writes some large floats with
 more digits, so a key with such a float can change its partition when you switch.`
@@ -199,6 +199,7 @@ func (c *jsonConverter) Decode(_ context.Context, target connect.Target, data []
 		members:   &c.members,
 
 		rejectsUnknown: c.rejectsUnknown,
+		takesNotFinite: true,
 	}
 	switch {
 	case c.envelope && c.content == nil:

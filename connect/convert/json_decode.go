@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/change"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // maxAbsentFields keeps a small message with many empty objects from taking much memory.
@@ -67,9 +69,19 @@ func (r *reader) schemaless(hashOrder bool) (any, error) {
 	}
 	text, whole, err := r.number()
 	if err != nil {
-		return nil, err
+		return r.notFinite(err)
 	}
 	return untypedNumber(text, whole)
+}
+
+// notFinite reads a bare NaN or infinity, as MongoDB's source writes it in a document. It returns invalid
+// for other text.
+func (r *reader) notFinite(invalid error) (any, error) {
+	word := change.NotFinitePrefix(rawjson.View(r.data[r.pos:]))
+	if !r.takesNotFinite || r.depth == 0 || word == "" || r.literal(word) != nil {
+		return nil, invalid
+	}
+	return strconv.ParseFloat(word, 64)
 }
 
 // untypedNumber returns an int64 or a float64, as Kafka does, unless that would change the number. It then returns a

@@ -31,6 +31,7 @@ type reader struct {
 	strict    bool // nor does a field that is required or absent get its default
 
 	rejectsUnknown bool // a member that the schema lacks is an error
+	takesNotFinite bool // see notFinite
 
 	shapes  *shapeCache  // may be nil
 	members *memberCache // likewise

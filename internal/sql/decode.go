@@ -208,7 +208,7 @@ func (d *decoder) value(r *kgo.Record) (p decode.Payload, ok bool) {
 
 // setFields sets the fields in the row, and reports whether the value is an object.
 func (d *decoder) setFields(r *kgo.Record, p *decode.Payload, row value.Row) bool {
-	isObject := d.extract(p.Text, p.Typed(), row)
+	isObject := d.extract(p.Text, p.Typed(), row) || p.QuoteNotFinite() && d.extract(p.Text, false, row)
 	// A query can read payload from Kafka Connect's envelope even if the payload is a scalar, so that record is not
 	// bad.
 	namesEnvelope := p.Format == decode.Envelope && d.extractEnvelope(p.Wrapped, row)

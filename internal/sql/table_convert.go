@@ -49,7 +49,10 @@ type typedColumn struct {
 func (c *typedColumn) convert(v value.Value, enc encoding) (value.Value, error) {
 	written := v
 	var err error
-	if enc.debezium {
+	if scalar, isWrapped := c.unwrap(v); isWrapped {
+		v = scalar
+		written = scalar
+	} else if enc.debezium {
 		v, err = c.fromDebezium(v, enc)
 	} else if c.typ.Kind == value.Date && v.Kind == value.Bigint {
 		// Even without format = 'debezium', an integer in a date column counts days since 1970.
@@ -85,10 +88,25 @@ func (c *typedColumn) convert(v value.Value, enc encoding) (value.Value, error) 
 		c.Name, c.Type, written.Describe(), c.advice(written, enc))
 }
 
+// unwrap returns the scalar in an object of MongoDB's Extended JSON. A column of text or JSON keeps the object.
+func (c *typedColumn) unwrap(v value.Value) (_ value.Value, isWrapped bool) {
+	if v.Kind != value.Object || c.typ.Kind == value.Text || c.typ.Kind == value.Null {
+		return v, false
+	}
+	v = decode.FromExtendedJSON(v)
+	return v, v.Kind != value.Object
+}
+
 // cast casts v to the column's type. If that type was only inferred, a value that has outgrown it is kept as it is, and
 // not rounded or rejected, because the source column may have been widened.
 func (c *typedColumn) cast(v value.Value) (value.Value, error) {
-	converted, err := value.CastTo(v, c.typ)
+	typ := c.typ
+	// A timestamp(3) states the unit of the numbers in a record without a schema, but an exact value has more digits.
+	if c.inferred && v.Kind == value.Text && (typ.Kind == value.TimeOfDay || typ.Kind == value.Timestamp) {
+		typ.Sized = false
+		typ.Precision = 0
+	}
+	converted, err := value.CastTo(v, typ)
 	if !c.inferred || v.Class() != c.typ.Kind.Class() {
 		return converted, err
 	}

@@ -193,7 +193,10 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 		if r.Key == nil && t.Debezium { // it follows the delete event of a table without a key
 			return e, errNoChange
 		}
-		return e, t.readKey(r)
+		if err := t.readKey(r); err != nil || t.hasKey() {
+			return e, err
+		}
+		return e, t.checkDocumentKey(r)
 	}
 	if t.Debezium {
 		fields := t.values.Scan(p.Fields())
@@ -206,7 +209,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 
 	// The record is a plain row, or a change event that a transform has unwrapped.
 	switch {
-	case !t.extract(p.Fields()):
+	case !t.extract(p.Fields()) && (!p.QuoteNotFinite() || !t.extract(p.Fields())):
 		return e, t.notObjectFault()
 	case t.OnlyEvents:
 		return e, faultf(malformed, "the value is not a change event")
@@ -452,6 +455,22 @@ func (t *tableDecoder) takeRecordKey(r *kgo.Record) error {
 			t.cells[i] = key
 		}
 		t.seen[i] = t.seen[i] || !t.cells[i].IsNull()
+	}
+	return nil
+}
+
+// checkDocumentKey fails at a tombstone of MongoDB's source in a table whose key is another field than _id. The row
+// would otherwise stay. A field such as id need not equal _id, so the decoder does not guess.
+func (t *tableDecoder) checkDocumentKey(r *kgo.Record) error {
+	if t.Debezium { // a tombstone may only repeat a delete event
+		return nil
+	}
+	p, _ := t.payloads.Key(r, value.Null) // readKey has reported its error
+	if key := p.Value(); key.Kind == value.Object {
+		if _, isDocument := key.Member("_id", true); isDocument {
+			return faultf(ambiguousValue, "the key of the tombstone has the _id of a document, but not the table's "+
+				"key (%s), so its row is unknown; declare _id as the primary key", strings.Join(t.PrimaryKey, ", "))
+		}
 	}
 	return nil
 }

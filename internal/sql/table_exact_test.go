@@ -72,3 +72,25 @@ func TestExactValuesOfAChangeTable(t *testing.T) {
 		})
 	}
 }
+
+func TestTheTopicOfMongoDBsSource(t *testing.T) {
+	data := topics{"t": keyedTopic(
+		`{"_id": 1}|{"_id": 1, "id": 7, "n": {"$numberLong": "5000000000"}, "x": NaN}`,
+		`{"_id": 2}|{"_id": 2, "id": 1, "n": 2, "x": 2.5}`,
+		`{"_id": 2}|NULL`,
+	)}
+	const query = "SELECT n, x FROM t"
+	table, _, err := createTable(t, data, "CREATE TABLE t (_id int PRIMARY KEY, n bigint, x text)")
+	must(t, err)
+	if rows, _ := tableRows(t, data, table, query, rand.New(rand.NewPCG(1, 1))); rows != `5000000000 "NaN"` {
+		t.Errorf("got %s", rows)
+	}
+
+	table, _, err = createTable(t, data, "CREATE TABLE t (id int PRIMARY KEY, n bigint, x text)")
+	if err == nil {
+		_, err = setup{tables: []sql.Table{table}}.run(t, data, query)
+	}
+	if !strings.Contains(fmt.Sprint(err), "declare _id as the primary key") {
+		t.Errorf("with another key: got the error %v", err)
+	}
+}

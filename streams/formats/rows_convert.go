@@ -35,8 +35,18 @@ func (f goField) takesNull() bool {
 	return f.optional || slices.Contains(nilable, f.typ.Kind())
 }
 
-// fieldsOf returns the fields of a struct, with those of the structs that it embeds.
-func fieldsOf(t reflect.Type) (fields []goField) {
+// fieldsOf returns the fields of a struct, with those of the structs that it embeds. As in package encoding/json, a
+// field hides a more deeply embedded one of the same name.
+func fieldsOf(t reflect.Type) []goField {
+	all := declaredFields(t)
+	return slices.DeleteFunc(slices.Clone(all), func(f goField) bool {
+		return slices.ContainsFunc(all, func(other goField) bool {
+			return other.name == f.name && len(other.index) < len(f.index)
+		})
+	})
+}
+
+func declaredFields(t reflect.Type) (fields []goField) {
 	for f := range t.Fields() {
 		tag := strings.Split(f.Tag.Get("json"), ",")
 		embedded := f.Type
@@ -46,7 +56,7 @@ func fieldsOf(t reflect.Type) (fields []goField) {
 		switch {
 		case f.Tag.Get("json") == "-":
 		case f.Anonymous && tag[0] == "" && embedded.Kind() == reflect.Struct && embedded != t:
-			for _, inner := range fieldsOf(embedded) {
+			for _, inner := range declaredFields(embedded) {
 				inner.index = slices.Concat(f.Index, inner.index)
 				fields = append(fields, inner)
 			}
@@ -119,7 +129,7 @@ func (c *converter) appendField(dst []byte, v value.Value, f goField) ([]byte, e
 	case kind == reflect.Struct || kind == reflect.Map || kind == reflect.Slice || kind == reflect.Array:
 		return c.appendItems(dst, c.document(v), t)
 	}
-	v = fromExtendedJSON(v)
+	v = decode.FromExtendedJSON(v)
 	result, fits := c.appendScalar(dst, v, t)
 	if !fits {
 		return dst, misfit(v, t)
@@ -336,38 +346,4 @@ func appendInteger(dst []byte, v value.Value, t reflect.Type) (_ []byte, fits bo
 		_, err = strconv.ParseInt(string(dst[start:]), 10, t.Bits())
 	}
 	return dst, err == nil
-}
-
-// fromExtendedJSON returns the scalar that an object of MongoDB's Extended JSON stands for, or else v.
-func fromExtendedJSON(v value.Value) value.Value {
-	if v.Kind != value.Object {
-		return v
-	}
-	it := v.Items()
-	if !it.Next() {
-		return v
-	}
-	inner := it.Value()
-	switch it.Name() {
-	case "$oid", "$uuid", "$numberDecimal", "$numberDouble":
-		return inner
-	case "$numberLong", "$numberInt":
-		if n, ok := value.Cast(inner, value.Bigint); ok {
-			return n
-		}
-	case "$date":
-		if inner = fromExtendedJSON(inner); inner.Kind == value.Bigint && value.ValidTime(inner.N) {
-			return value.Time(inner.N)
-		} else if inner.Kind == value.Text {
-			return inner
-		}
-	case "$binary":
-		if inner.Kind == value.Object {
-			inner, _ = inner.Member("base64", true)
-		}
-		if data, err := base64.StdEncoding.DecodeString(inner.S); err == nil {
-			return value.Binary(string(data))
-		}
-	}
-	return v
 }

@@ -128,7 +128,8 @@ func formatOf(p *decode.Payload, part decode.Part) string {
 	}
 	isControl := func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }
 	switch {
-	case part == decode.ValuePart && strings.HasPrefix(strings.TrimSpace(p.Text), "{") && json.Valid([]byte(p.Text)):
+	case part == decode.ValuePart && strings.HasPrefix(strings.TrimSpace(p.Text), "{") &&
+		json.Valid([]byte(change.QuoteNotFinite(p.Text))):
 		return jsonFormat
 	case utf8.ValidString(p.Text) && !strings.ContainsFunc(p.Text, isControl):
 		return stringFormat // the sink reads a key that is a JSON object from its text
