@@ -27,6 +27,7 @@ func TestAColumnHoldsAnExactValueOrRejectsIt(t *testing.T) {
 		{"double", connect.DecimalSchema(2).AsOptional(), nan, "NaN", ""},
 		{"decimal(38,2)", connect.DecimalSchema(2).AsOptional(), nan, "", "<nil>"},
 		{"string", duration, month, "1 mon", ""},
+		{"string", duration, day, "1 day", ""},
 		{"long", duration, month, "", "7"},
 		{"long", duration, day, "7", ""},
 		{"binary", bits, exactvalue.Value{StandIn: []byte{2}, Text: "0010"}, "", "[2]"},

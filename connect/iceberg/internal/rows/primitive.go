@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/badrecord"
+	"ottla.dev/ottla/connect/internal/logical"
 	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/iceberg"
@@ -125,6 +126,10 @@ func (c *Column) number(schema *connect.Schema, value any) (connect.Decimal, err
 			return d, nil
 		}
 		return connect.Decimal{}, c.mismatch(schema, value, "")
+	case connect.Map:
+		if text = wrappedNumber(v); text == "" {
+			return connect.Decimal{}, c.mismatch(schema, value, "")
+		}
 	default:
 		return connect.Decimal{}, c.mismatch(schema, value, "")
 	}
@@ -139,6 +144,18 @@ func (c *Column) number(schema *connect.Schema, value any) (connect.Decimal, err
 		return connect.Decimal{}, c.mismatch(schema, value, outOfRange)
 	}
 	return d, nil
+}
+
+// wrappedNumber returns the digits in an object of MongoDB's Extended JSON, or "". A field of its documents can be 1 in
+// one record, and {"$numberLong":"5000000000"} in the next.
+func wrappedNumber(object connect.Map) (text string) {
+	if len(object) == 1 {
+		switch object[0].Key {
+		case "$numberInt", "$numberLong", "$numberDouble", "$numberDecimal":
+			text, _ = object[0].Value.(string)
+		}
+	}
+	return text
 }
 
 // unscaled returns a number times ten to the power of scale, which must be whole.
@@ -203,7 +220,7 @@ func (c *Column) appendDecimal(row datafile.Row, schema *connect.Schema, value a
 		return nil, err
 	}
 	if unscaled.CmpAbs(c.limit) >= 0 {
-		return nil, c.mismatch(schema, value, outOfRange)
+		return nil, c.mismatch(schema, value, outOfRange+"; "+useString+" or a wider decimal")
 	}
 	return row.AppendDecimal(unscaled), nil
 }
@@ -288,7 +305,7 @@ func (c *Column) nearestFloat(schema *connect.Schema, value any, bits int) (floa
 	switch {
 	case printsAs(f, -1, bits, d):
 	case isDecimal && schema == nil && bits == 64:
-		return 0, c.mismatch(schema, value, wouldRound+"; create a decimal column, or set "+badrecord.AcceptInexact)
+		return 0, c.mismatch(schema, value, wouldRound+"; "+useString+" or a decimal, or set "+badrecord.AcceptInexact)
 	default:
 		return 0, c.mismatch(schema, value, wouldRound)
 	}
@@ -313,6 +330,12 @@ func (c *Column) appendString(row datafile.Row, schema *connect.Schema, value an
 // textOf returns any value as text, and an object or an array as JSON. A string column must take every type, because a
 // field of MongoDB's documents gets such a column if its first value is null.
 func (c *Column) textOf(schema *connect.Schema, value any) (string, error) {
+	// The column also gets exact values, such as "1 mon" or "infinity", beside which a count of units has no meaning.
+	if IsDebeziumTime(SchemaName(schema)) && !c.rules.AcceptStandIns {
+		if text, isTime := logical.TimeText(schema, value); isTime {
+			return text, nil
+		}
+	}
 	switch v := value.(type) {
 	case bool, int8, int16, int32, int64, float32, float64:
 		return convert.ToString(v), nil

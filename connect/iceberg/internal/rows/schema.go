@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/exactvalue"
+	"ottla.dev/ottla/connect/internal/logical"
 	"ottla.dev/ottla/internal/iceberg"
 )
 
@@ -169,6 +170,9 @@ func primitiveKind(s *connect.Schema) iceberg.Kind {
 	case connect.TimeName, debeziumTime, debeziumMicroTime:
 		return iceberg.Time
 	case debeziumTimestamp, debeziumMicroTimestamp:
+		if logical.IsInstant(s) {
+			return iceberg.TimestampTz
+		}
 		return iceberg.Timestamp
 	case connect.TimestampName, debeziumZonedTimestamp:
 		return iceberg.TimestampTz
