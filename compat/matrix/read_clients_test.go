@@ -61,6 +61,9 @@ func readSQL(r *reading) ([]object, error) {
 		columns = strings.NewReplacer("double precision", "text", "numeric", "text").
 			Replace(postgresSQL.definition(r.table.Columns))
 	}
+	if r.declared == byDocumentID {
+		columns = strings.Replace(columns, "PRIMARY KEY (id)", "_id int, PRIMARY KEY (_id)", 1)
+	}
 	if r.hasEvents() {
 		options = ", format = 'debezium'"
 	}
@@ -107,12 +110,20 @@ type (
 		times
 		Tags *[]*string `json:"tags,omitempty"`
 	}
-	millisRow struct {
-		commonValues
-		Tags  *[]*string     `json:"tags,omitempty"`
+	millis struct {
 		Opens *time.Duration `json:"opens,omitempty" sql:"time(3)"`
 		Seen  *time.Time     `json:"seen,omitempty"  sql:"timestamp(3)"`
 		Paid  *time.Time     `json:"paid,omitempty"  sql:"timestamptz(3)"`
+	}
+	millisRow struct {
+		commonValues
+		millis
+		Tags *[]*string `json:"tags,omitempty"`
+	}
+	millisTextArrayRow struct {
+		commonValues
+		millis
+		Tags *string `json:"tags,omitempty"`
 	}
 	textArrayRow struct {
 		commonValues
@@ -124,7 +135,7 @@ type (
 		ID      int32   `json:"id"`
 		Measure *string `json:"measure,omitempty"`
 		Amount  *string `json:"amount,omitempty"`
-		Took    *string `json:"took,omitempty"`
+		Took    *string `json:"took,omitempty"    sql:"interval"`
 	}
 	historyRow struct {
 		ID     int32   `json:"id"`
@@ -143,6 +154,8 @@ func readApplication(r *reading) ([]object, error) {
 			return readStructs[millisRow](r)
 		case asText:
 			return readStructs[textArrayRow](r)
+		case inMillis | asText:
+			return readStructs[millisTextArrayRow](r)
 		}
 		return readStructs[valuesRow](r)
 	case ct.Limits().Name:

@@ -28,8 +28,9 @@ type remedy struct {
 type declaration int
 
 const (
-	asText   declaration = iota + 1 // the columns whose values the usual types cannot hold
-	inMillis                        // times and timestamps
+	asText       declaration = 1 << iota // the columns whose values the usual types cannot hold
+	inMillis                             // times and timestamps
+	byDocumentID                         // the primary key is MongoDB's _id
 )
 
 const transforms = "org.apache.kafka.connect.transforms."
@@ -38,6 +39,8 @@ const transforms = "org.apache.kafka.connect.transforms."
 var remedies = []remedy{
 	{"optional.for.nullables", setInWriter(settings{"value.converter.optional.for.nullables": "true"})},
 	{"decimal.handling.mode", setInWriter(settings{"decimal.handling.mode": "string"})},
+	{"decimal.format to NUMERIC", setInWriter(settings{"value.converter.decimal.format": "NUMERIC"})},
+	{"declare _id as the primary key", declare(byDocumentID)},
 	{"use a converter that has schemas", writeSchemas},
 	{"declare it as text", declare(asText)},
 	{"csv.escape.char=0", setInWriter(settings{"csv.escape.char": "0"})},
@@ -90,7 +93,7 @@ func setInReader(s settings) func(*attempt) bool {
 
 func declare(d declaration) func(*attempt) bool {
 	return func(a *attempt) bool {
-		a.declared = d
+		a.declared |= d
 		return true
 	}
 }
