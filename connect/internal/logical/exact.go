@@ -20,6 +20,11 @@ func (c *Converter) exact(f exactvalue.Field) (any, error) {
 	if f.Equivalent && (f.Path[0] == change.InKey || !isNumber && kind != Span) {
 		return f.StandIn, nil
 	}
+	if millis, isInteger := f.StandIn.(int64); isInteger && f.Schema == nil && c.KeepsMillis {
+		if fraction, ok := withFraction(millis, f.Text); ok {
+			return exact{fraction}, nil
+		}
+	}
 	if isNumber {
 		if number, err := connect.ParseDecimal(f.Text); err == nil {
 			return exact{number}, nil

@@ -1,6 +1,7 @@
 package logical
 
 import (
+	"encoding/base64"
 	"errors"
 	"strconv"
 	"strings"
@@ -127,6 +128,24 @@ func variableDecimal(v any) (any, error) {
 		return change.DefaultPlaceholder, nil
 	}
 	return connect.DecimalFromBytes(unscaled, int(scale)), nil
+}
+
+// BareNumeric returns the number in a VariableScaleDecimal that JSON without a schema has made a map.
+func BareNumeric(v any) (_ connect.Decimal, isNumeric bool) {
+	members, _ := v.(connect.Map)
+	if len(members) != 2 {
+		return connect.Decimal{}, false
+	}
+	scaleMember, _ := members.Get("scale")
+	valueMember, _ := members.Get("value")
+	scale, hasScale := reshape.Int64(scaleMember)
+	text, _ := valueMember.(string)
+	unscaled, err := base64.StdEncoding.Strict().DecodeString(text)
+	if !hasScale || scale > connect.MaxDecimalExponent || scale < -connect.MaxDecimalExponent || err != nil ||
+		text == "" || string(unscaled) == change.DefaultPlaceholder {
+		return connect.Decimal{}, false
+	}
+	return connect.DecimalFromBytes(unscaled, int(scale)), true
 }
 
 func bits(s *connect.Schema) func(any) (any, error) {

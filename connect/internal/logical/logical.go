@@ -27,6 +27,9 @@ type Converter struct {
 	Selects func(path []string, s *connect.Schema) bool
 	// Keys makes the converter treat keys like values. Otherwise a key only gets its exact values.
 	Keys bool
+	// KeepsMillis makes the exact value of a time without a schema a fraction of milliseconds, and not text, for a target
+	// that has given the field the type of its stand-ins.
+	KeepsMillis bool
 	// KeepsStandIns leaves the header of exact values unread.
 	KeepsStandIns bool
 	// NativeTimes makes a time.Time, and not text, of a date and of a timestamp in milliseconds.
