@@ -27,9 +27,11 @@ func TestSinkWritesExactValues(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "out")
 	s, err := openSink(t.Context(), sinkEnv(t, path), nil)
 	check(t, err)
-	check(t, s.Put(t.Context(), connecttest.SinkRecords(0, r)))
+	text := connect.Record{Topic: "t", Value: `{"rate": null, "paid": 1000}`, Headers: r.Headers}
+	check(t, s.Put(t.Context(), connecttest.SinkRecords(0, r, text)))
 	check(t, s.Close())
-	const want = `{"rate":"NaN","paid":"1970-01-01T00:00:01.000001Z","opens":"00:00:01.000001"}` + "\n"
+	const want = `{"rate":"NaN","paid":"1970-01-01T00:00:01.000001Z","opens":"00:00:01.000001"}` + "\n" +
+		`{"rate": "NaN", "paid": 1000.001}` + "\n"
 	if got, err := os.ReadFile(path); string(got) != want {
 		t.Errorf("got %s, %v", got, err)
 	}

@@ -85,12 +85,13 @@ func Plugins() connect.Plugins {
 				Name:    structuresProperty,
 				Default: "json",
 				Values:  []string{"json", "java"},
-				Doc:     "Whether a struct, map or array is written as JSON, or as by Kafka's connector: `Struct{id=1}`.",
+				Doc: "Whether a struct, map or array is written as JSON, or as by Kafka's connector: `Struct{id=1}`. " +
+					"With `java`, JSON in a string keeps its stand-ins.",
 			},
 		},
 		EarlierDefaults: []connect.EarlierDefault{{
 			Version: 1, Property: structuresProperty, Value: "java", Applies: mayGetStructures,
-			Risk: "a structured value is written as Java's text, which has no quotes and cannot be parsed",
+			Risk: "a structure is written as Java's text, which cannot be parsed, and JSON lacks values such as NaN",
 		}},
 		Sink:           openSink,
 		PluginDefaults: connect.KeepNulls(),
@@ -98,11 +99,9 @@ func Plugins() connect.Plugins {
 	}}}
 }
 
-// mayGetStructures is false for a sink whose values are certain to be strings or bytes.
+// mayGetStructures is false for a sink whose values are certain to be bytes. A string may be JSON with stand-ins.
 func mayGetStructures(cfg connect.Config) bool {
-	converter := cfg.Original()["value.converter"]
-	isPlain := strings.Contains(converter, "String") || strings.Contains(converter, "ByteArray")
-	return !isPlain || cfg.Original()["transforms"] != ""
+	return !strings.Contains(cfg.Original()["value.converter"], "ByteArray") || cfg.Original()["transforms"] != ""
 }
 
 func checkOffset(cfg connect.Config, partition, offsetJSON []byte) error {

@@ -168,6 +168,14 @@ func (s *sink) appendValue(dst []byte, r *connect.SinkRecord) ([]byte, error) {
 			text, err := rawjson.Marshal(exact.Value)
 			return append(dst, text...), err
 		}
+	case string:
+		if s.asJSON {
+			exact, err := logical.ExactText(r)
+			if err != nil {
+				return dst, err
+			}
+			r = exact
+		}
 	}
 	return convert.AppendString(dst, r.Value), nil
 }

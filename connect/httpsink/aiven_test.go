@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
+	"ottla.dev/ottla/connect/exactvalue"
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
@@ -108,4 +109,13 @@ func TestAivenInvalidProperties(t *testing.T) {
 	} {
 		contains(t, a.putAiven(nil, props...), property+": ")
 	}
+}
+
+func TestAivenSendsExactValuesInText(t *testing.T) {
+	all := records("a", `{"n": null, "m": 1}`)
+	all[0].Headers = []connect.Header{exactvalue.NewHeader(`[{"path":["value","n"],"text":"NaN"}]`)}
+	a := newAPI(t, nil)
+	equal(t, a.putAiven(all), nil)
+	equal(t, a.putAiven(all, "ottla.value.conversion", "none"), nil)
+	equal(t, a.received(), `[POST / {"n": "NaN", "m": 1} POST / {"n": null, "m": 1}]`)
 }

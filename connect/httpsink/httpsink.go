@@ -49,7 +49,9 @@ func withSettings(read func(connect.Env) *settings, c connect.Connector) connect
 		logical.Define("`auto` sends structs as JSON and decimals as numbers, unless another format is set. `all` " +
 			"also sends Debezium's dates and times as text."),
 	})...)
-	c.EarlierDefaults = append(c.EarlierDefaults, logical.EarlierDefault())
+	unconverted := logical.EarlierDefault()
+	unconverted.Applies = nil // JSON in text gets exact values too, which an API may reject
+	c.EarlierDefaults = append(c.EarlierDefaults, unconverted)
 	c.PluginDefaults = connect.KeepNulls()
 	c.Validate = func(_ context.Context, env connect.Env) []connect.Problem { return read(env).problems }
 	c.Sink = func(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {

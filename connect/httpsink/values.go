@@ -36,7 +36,13 @@ func (s *settings) newConverter() *logical.Converter {
 // convert returns a record as it is sent. A key with columns, which Java would write as Struct{id=1}, becomes the
 // value of its only column, or else its JSON.
 func (s *sink) convert(r *connect.SinkRecord) (*connect.SinkRecord, error) {
-	r, err := s.converter.Record(r)
+	var err error
+	if s.converts() {
+		if r, err = logical.ExactText(r); err != nil {
+			return nil, err
+		}
+	}
+	r, err = s.converter.Record(r)
 	var values cdc.Values
 	if err != nil || !s.converts() || values.Scalar(r.Key).Kind != change.Object {
 		return r, err
