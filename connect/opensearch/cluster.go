@@ -263,8 +263,8 @@ func (c *cluster) isDefined(mapping object) bool {
 }
 
 // preferDoubles makes a new index map fractions as doubles. Dynamic mapping chooses a float, which has seven digits and
-// rejects 1e39. For the copy of a database, numeric fields also tolerate text such as NaN, as with mapper.tolerates. It
-// does nothing if the user may not read or put mappings.
+// rejects 1e39. Doubles tolerate text such as NaN, as with mapper.tolerates, and in the copy of a database integers do
+// too. It does nothing if the user may not read or put mappings.
 func (c *cluster) preferDoubles(ctx context.Context, name string, isCopy bool) error {
 	mappings, isComplete, err := c.readMappings(ctx, name)
 	if errors.As(err, new(refusal)) {
@@ -279,7 +279,7 @@ func (c *cluster) preferDoubles(ctx context.Context, name string, isCopy bool) e
 	}
 	var templates []object
 	for _, kind := range kinds {
-		mapping := object{"type": kind, "ignore_malformed": isCopy}
+		mapping := object{"type": kind, "ignore_malformed": true}
 		templates = append(templates, object{"ottla_" + kind: object{"match_mapping_type": kind, "mapping": mapping}})
 	}
 	_, err = c.call(ctx, http.MethodPut, "/"+url.PathEscape(name)+"/_mapping", object{"dynamic_templates": templates})

@@ -99,6 +99,12 @@ func (s *sink) prepareIndex(ctx context.Context, r *connect.SinkRecord, t *topic
 		t.mapped = true
 		return true, nil
 	}
+	if t.hasNumerics && !t.knowsMappings {
+		mappings, err := s.existingMappings(ctx, t)
+		t.useMappings(mappings)
+		t.knowsMappings = err == nil
+		return true, err
+	}
 	isDynamic := !t.mapped || t.ignoreSchema
 	if isDynamic && !t.hasDoubles && e.op == change.Upsert && t.conversion.mode != logical.Off {
 		if err := s.preferDoubles(ctx, t.index, t.probed || isDocumentKey(r.Key)); err != nil {
@@ -115,11 +121,7 @@ func (s *sink) prepareIndex(ctx context.Context, r *connect.SinkRecord, t *topic
 // mappingsFor returns the mappings of a topic's indexes. Unless the schema is ignored, it creates a missing one.
 func (s *sink) mappingsFor(ctx context.Context, r *connect.SinkRecord, t *topic, isEnvelope bool) ([]object, error) {
 	if t.ignoreSchema {
-		mappings, _, err := s.readMappings(ctx, t.index)
-		if err != nil && !errors.As(err, new(refusal)) { // with schema.ignore, the user need not be allowed to
-			return nil, fmt.Errorf("cannot read the mapping of index %s: %w", t.index, err)
-		}
-		return mappings, nil
+		return s.existingMappings(ctx, t)
 	}
 	schema := r.ValueSchema
 	if isEnvelope {
@@ -137,6 +139,30 @@ func (s *sink) mappingsFor(ctx context.Context, r *connect.SinkRecord, t *topic,
 			"cannot create the mapping of index %s: %w; create one yourself, or set schema.ignore=true", t.index, err)
 	}
 	return mappings, nil
+}
+
+// existingMappings returns none if the user may not read them, which a sink that creates no mapping does not require.
+func (s *sink) existingMappings(ctx context.Context, t *topic) ([]object, error) {
+	mappings, _, err := s.readMappings(ctx, t.index)
+	if err != nil && !errors.As(err, new(refusal)) {
+		return nil, fmt.Errorf("cannot read the mapping of index %s: %w", t.index, err)
+	}
+	return mappings, nil
+}
+
+// withNumerics applies conversion.withNumerics to a record without a schema.
+func (t *topic) withNumerics(r *connect.SinkRecord) *connect.SinkRecord {
+	converted := t.conversion.withNumerics(r.Value)
+	if converted == nil {
+		return r
+	}
+	if fields := scan(r.Value); !fields.IsEnvelope() {
+		return r
+	}
+	t.hasNumerics = true
+	r = new(*r)
+	r.Value = converted
+	return r
 }
 
 // checkCollision warns of two topics that have one name in the IDs of an index. See origin.Named.
@@ -176,6 +202,9 @@ func (s *sink) action(r *connect.SinkRecord, t *topic) (_ *action, e edit, err e
 	}
 	if r, err = converter.Record(r); err != nil {
 		return nil, e, err
+	}
+	if applies && t.probed && r.ValueSchema == nil {
+		r = t.withNumerics(r)
 	}
 	if applies {
 		e, err = s.interpret(r)

@@ -32,6 +32,7 @@ func TestOpenSearch(t *testing.T) {
 		{"generations", generations},
 		{"logical types", logicalTypes},
 		{"plain documents", plainDocuments},
+		{"exact values without schemas", exactValuesWithoutSchemas},
 		{"patches", patches},
 		{"shared index", truncationOfASharedIndex},
 		{"upserts", upserts},

@@ -50,6 +50,8 @@ type topic struct {
 	origin          string // the Kafka topic of its first record
 	created, mapped bool
 	hasDoubles      bool // preferDoubles has been called
+	hasNumerics     bool // withNumerics has changed a record, so the mappings are needed
+	knowsMappings   bool // they have been read for that
 	collides        bool // its records come from several Kafka topics, and that has been reported
 	// probed is set once it is known whether the index stores envelopes instead of their rows.
 	probed, stores bool

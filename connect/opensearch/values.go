@@ -32,7 +32,7 @@ func (c conversion) converter(envelopes bool) *logical.Converter {
 		isUnconverted := func(mapping object) bool { return takesUnconverted(fieldAt(mapping, path), kind) }
 		return c.wants(kind, envelopes) && !slices.ContainsFunc(c.mappings, isUnconverted)
 	}
-	return &logical.Converter{Selects: selects, KeepsStandIns: c.mode == logical.Off}
+	return &logical.Converter{Selects: selects, KeepsStandIns: c.mode == logical.Off, KeepsMillis: true}
 }
 
 // wants reports whether a kind is converted in a field that has no mapping yet.
@@ -74,6 +74,37 @@ func takesUnconverted(field object, kind logical.Kind) bool {
 	default:
 	}
 	return name != "" && name != "text" && name != "keyword"
+}
+
+// withNumerics returns an envelope without a schema whose row has decimals in place of Debezium's objects of a scale and
+// base64. A field that is mapped for such an object would reject NaN. It returns nil if the row has none.
+func (c conversion) withNumerics(envelope any) connect.Map {
+	members, _ := envelope.(connect.Map)
+	at := slices.IndexFunc(members, func(e connect.Entry) bool { return e.Key == any("after") })
+	if at < 0 || c.mode == logical.Off {
+		return nil
+	}
+	row, _ := members[at].Value.(connect.Map)
+	var converted connect.Map
+	for i, column := range row {
+		number, isNumeric := logical.BareNumeric(column.Value)
+		name, _ := column.Key.(string)
+		if !isNumeric || slices.ContainsFunc(c.mappings, func(mapping object) bool {
+			return takesUnconverted(fieldAt(mapping, []string{name}), logical.VariableDecimal)
+		}) {
+			continue
+		}
+		if converted == nil {
+			converted = slices.Clone(row)
+		}
+		converted[i].Value = withFraction(number)
+	}
+	if converted == nil {
+		return nil
+	}
+	members = slices.Clone(members)
+	members[at].Value = converted
+	return members
 }
 
 // withExactDecimals returns the document of an upsert. The cluster merges that as a tree of doubles, so a decimal that

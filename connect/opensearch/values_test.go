@@ -71,6 +71,25 @@ func plainDocuments(s server) {
 	equal(s.T, s.documents("plain"), `map[1:{"f":0.5} {"_id": 2}:{"f":1.0E39,"n":3}]`)
 }
 
+func exactValuesWithoutSchemas(s server) {
+	withExact := func(r connect.Record, path, text string) connect.Record {
+		r.Headers = []connect.Header{exactvalue.NewHeader(`[{"path":["value",` + path + `],"text":"` + text + `"}]`)}
+		return r
+	}
+	numeric := func(topic string) connect.Record { return event(topic, 1, "c", `{"n":{"scale":1,"value":"Dw=="}}`) }
+	open(s.T, confluent, s.URL).put(
+		numeric("bare"), withExact(event("bare", 2, "c", `{"n":null}`), `"after","n"`, "NaN"),
+		record("rows", "1", `{"at":1}`), withExact(record("rows", "2", `{"at":2}`), `"at"`, "00:00:00.0025"),
+		record("rows", "3", `{"f":0.5}`), record("rows", "4", `{"f":"NaN"}`))
+	equal(s.T, s.documents("bare"), `map[1:{"n":1.5} 2:{"n":"NaN"}]`)
+	equal(s.T, s.documents("rows"), `map[1:{"at":1} 2:{"at":2.500} 3:{"f":0.5} 4:{"f":"NaN"}]`)
+
+	// A field that is mapped for Debezium's object keeps getting it.
+	open(s.T, confluent, s.URL, "ottla.value.conversion", "none").put(numeric("objects"))
+	open(s.T, confluent, s.URL).put(numeric("objects"))
+	contains(s.T, s.documents("objects")["1"], `"value":"Dw=="`)
+}
+
 func patches(s server) {
 	const source = `,"source":{"connector":"mongodb"}}`
 	records := []connect.Record{
