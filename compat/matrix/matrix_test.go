@@ -169,7 +169,7 @@ func (m *run) try(a attempt) (faults, error) {
 	}
 	want := recorded.table.Final()
 	// Only the delete event of a table has the row's key in its value.
-	lacksKeys := a.reader.lacksKeys && a.ofReader[storeKeys] == "" && a.writer.shape != events
+	lacksKeys := a.reader.lacksKeys && a.writer.shape != events
 	if lacksKeys && a.table.Name == ct.History().Name {
 		got = slices.DeleteFunc(got, func(row object) bool {
 			return want.Rows[idOf(row)] == nil && slices.ContainsFunc(a.table.Changes, func(change ct.Change) bool {

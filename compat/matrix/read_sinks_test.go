@@ -34,7 +34,7 @@ func sinkReaders() []*reader {
 	}
 	archive := func(name, class string) *reader {
 		return &reader{
-			name: name, plugins: []string{s3Sink}, needsServer: true, notation: notation{wire: true}, lacksKeys: true,
+			name: name, plugins: []string{s3Sink}, needsServer: true, notation: notation{wire: true},
 			read: readArchive(class),
 		}
 	}

@@ -50,9 +50,7 @@ var remedies = []remedy{
 	{"such as string", declare(asText)},
 	{"use a table in which it is a string", declare(asText)},
 	{"ottla.collection.drop.handling.mode", setInReader(settings{"ottla.collection.drop.handling.mode": "truncate"})},
-	{storeKeys, setInReader(settings{storeKeys: "true", "keys.format.class": s3Formats + "json.JsonFormat"})},
 	{"timestamp(3)", declare(inMillis)},
-	{"or JsonFormat", setInReader(settings{"format.class": s3Formats + "json.JsonFormat"})},
 	{"has no body to send", setInReader(settings{
 		"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "tombstones",
 		"errors.deadletterqueue.topic.replication.factor": "1",

@@ -130,7 +130,7 @@ func (rs *readers) avro(content io.Reader) (entries, map[string]string, error) {
 	if in.err != nil {
 		return nil, nil, fmt.Errorf("cannot read the object as Avro: %w", in.err)
 	}
-	d, err := rs.avroDecoder(metadata["avro.schema"])
+	d, err := rs.restoring(metadata["avro.schema"], metadata[wideningMetadata])
 	if err != nil {
 		return nil, nil, err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/configdef"
+	"ottla.dev/ottla/connect/internal/logical"
 )
 
 const (
@@ -235,14 +236,21 @@ func formatConfig() connect.ConfigDef {
 			Default: "auto",
 			Values:  []string{"auto", "always", "never"},
 			Doc: "Whether each object gets an index with the offsets and timestamps of its records. " +
-				"With `auto`, it does if keys or headers are stored, or if a record has exact values in a header.",
+				"With `auto`, it does if keys or headers are stored, if a record has exact values in a header, " +
+				"or around a tombstone.",
 		},
 		{
 			Name:   nullsProperty,
 			Values: []string{"fail", "ignore", "write"},
 			Doc: "Whether a tombstone fails the task, is skipped, or has its key and headers written. " +
-				"`write` needs `store.kafka.keys`, and is the default with it. " +
-				"Otherwise a tombstone among change events is skipped by default, and any other fails the task.",
+				"`write` needs `store.kafka.keys`. " +
+				"By default it is written, unless keys are not stored and it follows a delete event with the old row.",
+		},
+		{
+			Name:    logical.Property,
+			Default: logical.Auto,
+			Values:  []string{logical.Auto, logical.Off},
+			Doc:     "With `none`, objects have Confluent's types, which cannot hold values such as NaN or microseconds.",
 		},
 		configdef.Flag("report.null.values.to.dlq", "true",
 			"Send skipped tombstones to the dead-letter topic, if there is one."),

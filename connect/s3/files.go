@@ -29,9 +29,9 @@ type partition struct {
 	history    history
 	partitions int32 // of the topic, for the index; 0 until the first file with one
 
-	// See skipTombstone.
-	latestValue any
-	undecided   *connect.Origin
+	// See skipsTombstone.
+	latestKey, latestValue any
+	hasLatest              bool
 
 	// With Wallclock directories, earlier has the directories of existing objects by their first offset, and replayed
 	// the objects whose records are arriving again. See wallclock.go.
@@ -190,6 +190,7 @@ func (s *sink) append(p *partition, f *file, e *entry, at connect.Origin) error 
 			st.layout = e.parts[i].layout
 		}
 		if !st.skip {
+			st.hasCells = st.hasCells || e.parts[i].hasCells
 			grown := st.append(e.parts[i].data)
 			p.tails += int64(grown)
 			s.account(p, grown)
@@ -296,7 +297,7 @@ func (s *sink) upload(ctx context.Context, p *partition, f *file) (err error) {
 			if isIndex {
 				return writeIndex(w, records(), f)
 			}
-			return st.format.write(w, records, st.layout, o.name)
+			return st.format.write(w, records, st, o.name)
 		}
 		if f.existing != nil && *f.existing != f.stamp {
 			s.env.Log.Warn("records have left the topic since their values were stored, so this object has fewer",

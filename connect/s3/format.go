@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/cache"
 	"ottla.dev/ottla/connect/internal/codec"
+	"ottla.dev/ottla/connect/internal/logical"
 	"ottla.dev/ottla/internal/data/schema/format"
 )
 
@@ -33,7 +34,9 @@ type fileFormat struct {
 	extension string
 	gzip      bool
 	indexed   bool // an index has the bytes of each header
+	isExact   bool // its objects get exact values in place of stand-ins
 	separator []byte
+	document  *connect.Schema // see encodeDocument
 	json      convert.JSONEncoder
 	header    *connect.Schema
 	headers   *connect.Schema // an array of header, which JSON and Parquet wrap in a struct
@@ -58,13 +61,13 @@ type layout struct {
 }
 
 // newFormats returns the format of values, followed by those of keys and headers if they are stored.
-func newFormats(cfg connect.Config) (formats []*fileFormat, _ error) {
+func newFormats(cfg connect.Config, withKeys bool) (formats []*fileFormat, _ error) {
 	for role, part := range []string{connect.RoleValue: "", connect.RoleKey: "keys", connect.RoleHeader: "headers"} {
 		f := &fileFormat{cfg: cfg, role: connect.Role(role), class: simpleName(cfg.String("format.class"))}
 		f.nullKey = &connect.Schema{Type: connect.TypeString, Optional: true}
 		f.indexed = cfg.String(indexProperty) != "never"
 		if part != "" {
-			if !cfg.Bool("store.kafka." + part) {
+			if part == "keys" && !withKeys || part == "headers" && !cfg.Bool("store.kafka.headers") {
 				continue
 			}
 			f.class = simpleName(cfg.String(part + ".format.class"))
@@ -88,6 +91,7 @@ func newFormats(cfg connect.Config) (formats []*fileFormat, _ error) {
 			}
 			f.extension += cfg.String("format.bytearray.extension")
 		}
+		f.isExact = part == "" && f.class != "ByteArrayFormat" && cfg.String(logical.Property) != logical.Off
 		if f.gzip = !f.isContainer() && cfg.String("s3.compression.type") == "gzip"; f.gzip {
 			f.extension += ".gz"
 		}
@@ -139,6 +143,9 @@ func (f *fileFormat) isContainer() bool { return f.class == "AvroFormat" || f.cl
 // values: null, or no bytes.
 func (f *fileFormat) encodeKey(r *connect.SinkRecord) (*layout, []byte, error) {
 	switch {
+	case r.Key != nil && r.KeySchema == nil && f.isContainer():
+		l, data, _, err := f.encodeDocument(r.Key, nil)
+		return l, data, err
 	case r.Key != nil:
 		return f.encode(r.KeySchema, r.Key)
 	case f.isContainer() && r.KeySchema != nil && r.KeySchema.Optional:
@@ -237,8 +244,6 @@ func (f *fileFormat) newLayout(s *connect.Schema) (*layout, error) {
 	case f.class == "ByteArrayFormat":
 		l.encode = appendBytes
 		return l, nil
-	case s == nil:
-		return nil, fmt.Errorf("%s needs a schema; use a converter that provides one, or JsonFormat", f.class)
 	}
 	if f.class == "ParquetFormat" { // a row must be a struct
 		if f.role == connect.RoleKey {
@@ -300,12 +305,20 @@ func appendBytes(dst []byte, v any) ([]byte, error) {
 }
 
 // write turns encoded records into an object. It may be called concurrently.
-func (f *fileFormat) write(w io.Writer, records func() io.Reader, l *layout, name string) error {
+func (f *fileFormat) write(w io.Writer, records func() io.Reader, st *stream, name string) (err error) {
+	l := st.layout
+	var metadata []string
+	if f.isExact && f.isContainer() {
+		if records, l, metadata, err = widenRecords(records, l, st.hasCells); err != nil {
+			return err
+		}
+	}
 	switch {
 	case f.class == "AvroFormat":
-		return writeAvro(w, records(), l.text, f.cfg.String("avro.codec"), name)
+		return writeAvro(w, records(), l.text, f.cfg.String("avro.codec"), name, metadata...)
 	case f.class == "ParquetFormat":
-		return writeParquet(w, records, l, f.cfg.String("parquet.codec"), f.cfg.String(typesProperty) == "logical")
+		forEngines := f.cfg.String(typesProperty) == "logical"
+		return writeParquet(w, records, l, f.cfg.String("parquet.codec"), forEngines, metadata...)
 	case !f.gzip:
 		_, err := io.Copy(w, records())
 		return err

@@ -101,7 +101,6 @@ func TestContainers(t *testing.T) {
 		t.Errorf("read the rows %v", got[:n])
 	}
 	for want, record := range map[string]*connect.SinkRecord{
-		"needs a schema": events(1, 1)[0],
 		"needs a struct": connecttest.SinkRecords(0, connect.Record{
 			Topic:       "t",
 			ValueSchema: of(connect.TypeString),

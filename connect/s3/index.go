@@ -53,7 +53,7 @@ type indexer struct {
 	format fileFormat
 	layout layout
 	// always means that every file gets an index. Otherwise, unless never is set, a file gets one if it has a header
-	// with exact values.
+	// with exact values, or is open at a tombstone.
 	always, never bool
 	allHeaders    bool
 	scratch, text []byte
@@ -101,6 +101,12 @@ func (x *indexer) add(e *entry, r *connect.SinkRecord, previous int64) {
 		if !x.never && (exact || x.allHeaders) {
 			data = x.appendHeader(data, h)
 		}
+	}
+	if standIns := e.parts[0].standIns; standIns != nil {
+		for i := range standIns {
+			standIns[i].Path = append([]string{change.InValue}, standIns[i].Path...)
+		}
+		data = x.appendHeader(data, connect.Header{Name: standInsHeader, Value: []byte(standIns.String())})
 	}
 	x.scratch = append(data, 0)
 	binary.BigEndian.PutUint32(x.scratch, uint32(len(x.scratch)-4))

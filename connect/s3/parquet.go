@@ -41,8 +41,11 @@ func parquetCodec(name string) (_ compress.Codec, extension string) {
 	return &parquet.Uncompressed, ""
 }
 
-// writeParquet converts records in Avro's encoding. It may call records twice.
-func writeParquet(w io.Writer, records func() io.Reader, l *layout, codec string, forEngines bool) error {
+// writeParquet converts records in Avro's encoding. It may call records twice. metadata has further names and values for
+// the footer.
+func writeParquet(
+	w io.Writer, records func() io.Reader, l *layout, codec string, forEngines bool, metadata ...string,
+) error {
 	t, err := newTable(l.avro, forEngines, nil)
 	if err == nil && t.narrowings != nil {
 		var wide []int
@@ -56,6 +59,9 @@ func writeParquet(w io.Writer, records func() io.Reader, l *layout, codec string
 	compression, _ := parquetCodec(codec)
 	out := columnar.NewWriter(w, parquet.NewSchema(l.avro.Name, t.root), len(t.columns), compression)
 	out.SetKeyValueMetadata(footerSchema, l.text)
+	for pair := range slices.Chunk(metadata, 2) {
+		out.SetKeyValueMetadata(pair[0], pair[1])
+	}
 	size := 0
 	columns := out.ColumnWriters()
 	err = t.eachBlock(records(), func(bytes int) error {

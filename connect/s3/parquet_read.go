@@ -28,7 +28,7 @@ func (rs *readers) parquet(d *download) (entries, error) {
 	if err != nil {
 		return nil, err
 	}
-	text := sinkSchema(rows.Footer())
+	text := sinkMetadata(rows.Footer(), footerSchema)
 	if text == "" {
 		return func(int64) (*connect.Schema, any, error) {
 			row, err := rows.Next()
@@ -42,7 +42,7 @@ func (rs *readers) parquet(d *download) (entries, error) {
 			return nil, value, nil
 		}, nil
 	}
-	decoder, err := rs.avroDecoder(text)
+	decoder, err := rs.restoring(text, sinkMetadata(rows.Footer(), wideningMetadata))
 	if err != nil {
 		return nil, err
 	}
@@ -69,10 +69,10 @@ func (rs *readers) parquet(d *download) (entries, error) {
 	}, nil
 }
 
-// sinkSchema returns the Avro schema of a file that the sink has written, or "". Another program may keep the schema
-// in the footer when it rewrites a file with other columns.
-func sinkSchema(f *footer.FileMetaData) string {
-	i := slices.IndexFunc(f.KeyValueMetadata, func(kv footer.KeyValue) bool { return kv.Key == footerSchema })
+// sinkMetadata returns a value in the footer of a file that the sink has written, or "". Another program may keep such
+// values when it rewrites a file with other columns.
+func sinkMetadata(f *footer.FileMetaData, name string) string {
+	i := slices.IndexFunc(f.KeyValueMetadata, func(kv footer.KeyValue) bool { return kv.Key == name })
 	if i < 0 || !strings.Contains(f.CreatedBy, "parquet-go") {
 		return ""
 	}

@@ -37,13 +37,17 @@ type narrowing struct {
 
 // logicalType returns the node of the next column, given the node of its physical type.
 func (t *table) logicalType(a *format.Avro, physical parquet.Node) (parquet.Node, error) {
-	switch a.Props.String("logicalType") {
+	unit := parquet.Millisecond
+	if a.Props.String(widenedAttribute) != "" {
+		unit = parquet.Microsecond
+	}
+	switch cmp.Or(a.Props.String(widenedAttribute), a.Props.String("logicalType")) {
 	case "date":
 		return parquet.Date(), nil
 	case "time-millis":
-		return parquet.Time(parquet.Millisecond), nil
+		return parquet.Time(unit), nil
 	case "timestamp-millis":
-		return parquet.Timestamp(parquet.Millisecond), nil
+		return parquet.Timestamp(unit), nil
 	case "decimal":
 		return t.decimal(a.Props.Int("scale"), a.Props.Int("precision"))
 	}

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/cache"
+	"ottla.dev/ottla/internal/data/change"
 )
 
 // This file reads the formats of the sink. avro_read.go and parquet_read.go have the containers.
@@ -39,6 +40,7 @@ type readers struct {
 	avroSchemas cache.Cache[string, *avroDecoder]
 	jsonSchemas cache.Cache[string, *jsonSchema]
 	codecs      map[string]ocf.Codec
+	standIns    change.Exacts // of the value that is being read
 }
 
 // A jsonSchema is a schema in an index.
@@ -84,7 +86,7 @@ func (rs *readers) open(d *download, class, schema string, separator []byte, ind
 	case err != nil:
 		return nil, fmt.Errorf("invalid schema in the index: %w", err)
 	case class == "JsonFormat":
-		return typed.lines(separated(content, []byte{'\n'})), nil
+		return typed.lines(rs.withStandIns(separated(content, []byte{'\n'}))), nil
 	case indexed:
 		return typed.raw(sized(content, separator)), nil
 	}

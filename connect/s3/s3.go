@@ -19,6 +19,7 @@
 //   - sink.go, config.go, files.go, spool.go, evolve.go, tombstone.go: the sink and its open files
 //   - partitioner.go, joda.go, wallclock.go: the names of objects
 //   - format.go, avro.go, parquet.go, parquet_types.go, index.go: writing the formats
+//   - exact.go, widen.go, transcode.go: exact values in them
 //   - read.go, avro_read.go, parquet_read.go: reading them
 //   - source.go and source_*.go: the source
 package s3
@@ -32,6 +33,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/logical"
 )
 
 const validationTimeout = 15 * time.Second
@@ -103,6 +105,11 @@ func earlierDefaults() []connect.EarlierDefault {
 		{
 			Version: 1, Property: typesProperty, Value: "avro", Applies: has("format.class", "ParquetFormat"),
 			Risk: "query engines read some decimals as floats, and Debezium's dates and times as integers",
+		},
+		{
+			Version: 1, Property: logical.Property, Value: logical.Off,
+			Applies: func(cfg connect.Config) bool { return !has("format.class", "ByteArrayFormat")(cfg) },
+			Risk:    "query engines read stand-ins for values such as NaN and times with microseconds",
 		},
 		{
 			Version: 1, Property: escapeProperty, Value: "false", Applies: has("partitioner.class", "FieldPartitioner"),

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/data/change"
 )
 
 // sink implements connect.BufferedSink.
@@ -18,8 +19,9 @@ type sink struct {
 	now     func() time.Time
 	bucket  *bucket
 	names   *partitioner
-	formats []*fileFormat
 	indexer *indexer
+
+	formats, tombstoneFormats []*fileFormat
 
 	flushSize, maxOpen     int
 	interval, schedule     time.Duration
@@ -55,6 +57,9 @@ type encoded struct {
 	format *fileFormat
 	layout *layout
 	data   []byte
+
+	standIns change.Exacts // those that data lacks
+	hasCells bool          // data starts with a frame of cells
 }
 
 func newSink(env connect.Env, task connect.SinkTask) (s *sink, err error) {
@@ -89,7 +94,10 @@ func newSink(env connect.Env, task connect.SinkTask) (s *sink, err error) {
 	// With Wallclock, a file must hold consecutive records: a task that adopts it cannot know which
 	// records its writer gave to another directory.
 	s.rotateOnChange = s.names.extractor == "Wallclock" || s.interval > 0 && cfg.Bool("rotate.file.on.partition.change")
-	if s.formats, err = newFormats(cfg); err != nil {
+	if s.formats, err = newFormats(cfg, cfg.Bool("store.kafka.keys")); err != nil {
+		return nil, err
+	}
+	if s.tombstoneFormats, err = newFormats(cfg, s.mayWriteTombstones()); err != nil {
 		return nil, err
 	}
 	if s.bucket, err = newBucket(env); err != nil {
@@ -134,14 +142,12 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 }
 
 func (s *sink) put(ctx context.Context, p *partition, r *connect.SinkRecord, now time.Time) error {
-	if r.Value == nil && s.onNull != "write" {
-		return s.skipTombstone(ctx, p, r)
-	}
-	if s.onNull == afterEvents {
-		if err := p.noteValue(r.Value); err != nil {
+	if r.Value == nil {
+		if skips, err := s.skipsTombstone(ctx, p, r); skips || err != nil {
 			return err
 		}
 	}
+	p.noteLatest(r)
 	e, err := s.prepare(p, r, now)
 	if err != nil {
 		return s.task.Reject(ctx, r, err)
@@ -172,6 +178,9 @@ func (s *sink) put(ctx context.Context, p *partition, r *connect.SinkRecord, now
 	if e.period != "" {
 		p.period = e.period
 	}
+	if r.Value == nil {
+		s.orderAround(p)
+	}
 	return s.append(p, f, e, r.Origin)
 }
 
@@ -186,7 +195,9 @@ func (s *sink) prepare(p *partition, r *connect.SinkRecord, now time.Time) (e *e
 			e.time = time.Time{}
 		}
 	}
+	formats := s.tombstoneFormats
 	if r.Value != nil {
+		formats = s.formats
 		directory, err := s.names.directory(r, e.time)
 		if err != nil {
 			return nil, err
@@ -196,7 +207,7 @@ func (s *sink) prepare(p *partition, r *connect.SinkRecord, now time.Time) (e *e
 			e.period = directory
 		}
 	}
-	for _, f := range s.formats {
+	for _, f := range formats {
 		part := encoded{format: f}
 		switch {
 		case f.role == connect.RoleKey:
@@ -207,7 +218,7 @@ func (s *sink) prepare(p *partition, r *connect.SinkRecord, now time.Time) (e *e
 			continue
 		default:
 			schema, project := p.history.resolve(r.ValueSchema, s.compatibility)
-			if part.layout, part.data, err = f.encode(schema, project(r.Value)); err != nil {
+			if part, err = f.encodeValue(r, schema, project(r.Value)); err != nil {
 				return nil, err
 			}
 		}
@@ -223,7 +234,7 @@ func (s *sink) prepare(p *partition, r *connect.SinkRecord, now time.Time) (e *e
 // checkLocation checks the names that a new file would have. It assumes the longest offset, so that
 // whether a record is rejected does not depend on where files start.
 func (s *sink) checkLocation(p *partition, e *entry, r *connect.SinkRecord) error {
-	if r.Value != nil && s.onNull == "write" && e.location.directory == s.names.tombstones {
+	if r.Value != nil && s.mayWriteTombstones() && e.location.directory == s.names.tombstones {
 		return problem("tombstone.encoded.partition",
 			"the directory of tombstones is also that of this record; choose another")
 	}
@@ -268,8 +279,6 @@ func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, err
 		}
 		if len(p.files) > 0 {
 			pending[tp] = p.first
-		} else if p.undecided != nil {
-			pending[tp] = p.undecided.Offset
 		}
 	}
 	s.report("")

@@ -24,7 +24,7 @@ func TestKeysHeadersAndTombstones(t *testing.T) {
 		connect.Record{Topic: "t", Partition: 2, Key: "b"},
 		connect.Record{Topic: "t", Partition: 2, Key: "c", Value: "z"})
 	r := newRig(t, startFake(t, false))
-	_, err := r.put(r.open(), records)
+	_, err := r.put(r.open(nullsProperty+"=fail"), records)
 	r.wantError(err, "t-2 at offset 8 is a tombstone")
 	s := r.open("behavior.on.null.values=ignore", "errors.tolerance=all", "errors.deadletterqueue.topic.name=dead")
 	task := s.task.(*connecttest.SinkTask)
@@ -59,21 +59,31 @@ func TestKeysHeadersAndTombstones(t *testing.T) {
 
 func TestTombstonesOfChangeEventsAreSkipped(t *testing.T) {
 	source := connect.Map{{Key: "connector", Value: "postgresql"}, {Key: "table", Value: "t"}}
-	event := connect.Record{Topic: "t", Value: connect.Map{
+	event := connect.Record{Topic: "t", Key: "k", Value: connect.Map{
 		{Key: "before", Value: connect.Map{}}, {Key: "after"}, {Key: "source", Value: source}, {Key: "op", Value: "d"},
 	}}
 	tombstone := connect.Record{Topic: "t", Key: "k"}
 	r := newRig(t, startFake(t, false))
 	s := r.open("flush.size=1")
 	records := connecttest.SinkRecords(5, tombstone, event, tombstone)
-	if first, last := r.write(s, records[:1]), r.write(s, records[1:]); first != 5 || last != 8 {
-		t.Errorf("the offsets to commit are %d and %d, want 5 and 8", first, last)
+	s.task = &connecttest.RereadingTask{Log: connecttest.SinkRecords(4, event)}
+	if offset := r.write(s, records); offset != 8 {
+		t.Errorf("the offset to commit is %d, want 8", offset)
 	}
 	r.wantStarts(6)
-	_, err := r.put(r.open(), connecttest.SinkRecords(5, tombstone, connect.Record{Topic: "t", Value: "row"}))
-	r.wantError(err, "t-0 at offset 5 is a tombstone")
-	_, err = r.put(r.open(nullsProperty+"=fail"), records[1:])
+	_, err := r.put(r.open(nullsProperty+"=fail"), records[1:])
 	r.wantError(err, "t-0 at offset 7 is a tombstone")
+
+	// Compaction may have removed the event of another key, and MongoDB's events lack the old row.
+	keyless := event
+	keyless.Value = append(connect.Map{{Key: "before"}}, event.Value.(connect.Map)[1:]...)
+	for _, pair := range [][]connect.Record{{event, {Topic: "t", Key: "other"}}, {keyless, tombstone}} {
+		r = newRig(t, startFake(t, false))
+		r.upload(connecttest.SinkRecords(0, pair...))
+		if r.objects()["topics/t/tombstone/t+0+0000000001.keys.avro"] == "" {
+			t.Errorf("the archive lacks the deleted key %v", pair[1].Key)
+		}
+	}
 }
 
 func TestNamesAndRejectedRecords(t *testing.T) {

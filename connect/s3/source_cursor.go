@@ -214,9 +214,9 @@ func (c *cursor) openPart(d *download, class string, role connect.Role) (entries
 	}
 	read, err := c.readers.open(d, class, c.metadata[roleMetadata(role, schemaMetadata)], separator, c.index != nil)
 	if err != nil || role != connect.RoleKey || class != "ParquetFormat" {
-		return read, err
+		return c.readers.withoutDocuments(read), err
 	}
-	return func(size int64) (*connect.Schema, any, error) { // a row of Parquet wraps the key
+	return c.readers.withoutDocuments(func(size int64) (*connect.Schema, any, error) { // a row of Parquet wraps the key
 		schema, row, err := read(size)
 		if err != nil {
 			return nil, nil, err
@@ -226,7 +226,7 @@ func (c *cursor) openPart(d *download, class string, role connect.Role) (entries
 		}
 		key, err := field(row, "key")
 		return schema, key, err
-	}, nil
+	}), nil
 }
 
 // openRows reads an object as the directory source reads a file.
@@ -319,9 +319,10 @@ func (c *cursor) advance() error {
 		if millis := number(timestampField); millis >= 0 {
 			r.Timestamp = time.UnixMilli(millis)
 		}
-		headers = values[headersField]
+		headers, c.readers.standIns, c.bad = takeStandIns(values[headersField])
 	}
 	r.ValueSchema, r.Value = next(c.valueEntries, valueSize)
+	c.readers.standIns = nil
 	if r.KeySchema, r.Key = next(c.keyEntries, keySize); r.Key == nil {
 		r.KeySchema = nil // or a converter could write a schema around the null
 	}

@@ -217,7 +217,7 @@ func TestArchivesWithoutAnIndex(t *testing.T) {
 func TestExactValuesAreKeptWithoutHeaders(t *testing.T) {
 	r := newRig(t, startFake(t, false))
 	records := events(6, 1)
-	exact := connect.Header{Name: change.ExactHeader, Value: "text"}
+	exact := connect.Header{Name: change.ExactHeader, Value: `[{"path":["value","x"],"text":"NaN"}]`}
 	records[4].Headers = []connect.Header{{Name: "secret", Value: "x"}, exact}
 	r.upload(records)
 	if got := r.restore(nil); len(got) != 6 || !slices.Equal(got[4].Headers, []connect.Header{exact}) {

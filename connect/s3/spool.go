@@ -17,13 +17,14 @@ type spool struct {
 
 // A stream is the encoded records of one object: its extents in the spool, followed by its tail.
 type stream struct {
-	format  *fileFormat
-	layout  *layout
-	skip    bool // the object exists already
-	size    int64
-	extents []extent
-	tail    [][]byte // in chunks, so that growth does not copy a large buffer
-	memory  int      // the capacity of tail
+	format   *fileFormat
+	layout   *layout
+	skip     bool // the object exists already
+	hasCells bool // see encoded
+	size     int64
+	extents  []extent
+	tail     [][]byte // in chunks, so that growth does not copy a large buffer
+	memory   int      // the capacity of tail
 }
 
 const chunkBytes = 32 << 10
