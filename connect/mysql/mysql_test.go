@@ -79,8 +79,11 @@ func TestStoredValues(t *testing.T) {
 		{"text CHARSET latin1", mysql.MYSQL_TYPE_BLOB, "02", "e980", "string é€"},
 		{"set('x','it''s','z')", mysql.MYSQL_TYPE_STRING, "f801", "06", "string it's,z"},
 		{"date", mysql.MYSQL_TYPE_DATE, "", "5dd00f", "int32 19782"},
-		{"date", mysql.MYSQL_TYPE_DATE, "", "000000", "<nil> <nil>"},
-		{"date NOT NULL DEFAULT '2020-01-02'", mysql.MYSQL_TYPE_DATE, "", "000000", "int32 18263"},
+		{"date", mysql.MYSQL_TYPE_DATE, "", "000000", "exactvalue.Value {<nil> 0000-00-00 false}"},
+		{
+			"date NOT NULL DEFAULT '2020-01-02'", mysql.MYSQL_TYPE_DATE, "", "000000",
+			"exactvalue.Value {18263 0000-00-00 false}",
+		},
 		{"time(2)", mysql.MYSQL_TYPE_TIME2, "02", "7ffffece", "int64 -1500000"},
 		{"timestamp(3)", mysql.MYSQL_TYPE_TIMESTAMP2, "03", "0000000104b0", "string 1970-01-01T00:00:01.120Z"},
 		{"time", mysql.MYSQL_TYPE_TIME, "", "25d8ff", "int64 -3723000000"},

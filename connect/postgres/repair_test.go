@@ -87,6 +87,12 @@ func (r *repairRig) replay(table string) (rows []string, operations string) {
 // expectEqual waits until the copies equal their tables, and the status is clean.
 func (r *repairRig) expectEqual(tables ...string) {
 	r.Helper()
+	r.expectRows(tables...)
+	r.expectStatus("[] []")
+}
+
+func (r *repairRig) expectRows(tables ...string) {
+	r.Helper()
 	for _, table := range tables {
 		wait.For(r, "the copy of "+table, func() error {
 			var want []string
@@ -100,7 +106,6 @@ func (r *repairRig) expectEqual(tables ...string) {
 			return nil
 		})
 	}
-	r.expectStatus("[] []")
 }
 
 func (r *repairRig) expectStatus(want string) {
@@ -212,7 +217,7 @@ func TestSmokeRequestedRepairs(t *testing.T) {
 	r.expectStatus("public.empty is suspended: unsupported type pg_lsn of key column")
 	r.exec("DELETE FROM bad", "ALTER TABLE bad ALTER n TYPE int USING 0", "INSERT INTO bad VALUES (2, 2)",
 		"ALTER TABLE empty ALTER id TYPE text", "INSERT INTO empty VALUES ('x')", "INSERT INTO t VALUES (5, 5)")
-	r.expectEqual("t") // the delete has NaN in its key too, and would suspend the table again after the request
+	r.expectRows("t") // the delete has NaN in its key too, and would suspend the table again after the request
 	r.snapshot("bad", "empty")
 	r.expectEqual("t", "bad", "empty")
 }
