@@ -86,6 +86,7 @@ func TestATruncationPassesExtractNewRecordState(t *testing.T) {
 	truncation.Value.(*connect.Struct).Set("after", nil)
 	p.produce(people.event("c", 1, "a"), truncation, people.event("c", 2, "b"))
 	truncates := props{"truncate.enabled": "true"}
+	oneTable := props{"transforms.unwrap.ottla.drop.truncations": "false"} // the topic is not named after its table
 	start := func(name string, connector int, all ...props) {
 		p.start(name, connector, append(all, props{
 			"transforms":                   "unwrap,key,route",
@@ -97,15 +98,17 @@ func TestATruncationPassesExtractNewRecordState(t *testing.T) {
 			"transforms.route.replacement": name,
 		})...)
 	}
-	start("confluent", confluentSink, upserts(), truncates)
-	start("debezium", debeziumSink, replica(), truncates)
-	start("undecided", confluentSink, upserts())
+	start("confluent", confluentSink, upserts(), truncates, oneTable)
+	start("debezium", debeziumSink, replica(), truncates, oneTable)
+	start("undecided", confluentSink, upserts(), oneTable)
+	start("merged", debeziumSink, replica(), truncates)
 	start("kept", debeziumSink, replica(), truncates, props{"transforms.unwrap.ottla.drop.truncations": "true"})
 	start("history", confluentSink, props{"auto.create": "true"})
 	for table, want := range map[string]string{"confluent": "2", "debezium": "2", "kept": "1 2", "history": "1 2"} {
 		p.await("SELECT id FROM "+table+" ORDER BY id", want)
 	}
 	p.awaitStatus("undecided", "truncate.enabled=true")
+	p.awaitStatus("merged", "may also have the rows of other tables")
 }
 
 // The lineage of the group's offset survives a restart, and not a reset.
