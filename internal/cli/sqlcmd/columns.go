@@ -140,7 +140,7 @@ func (c *columns) spread(cells, row value.Row) (value.Row, error) {
 				if index == len(cells) {
 					cells = append(cells, value.Value{})
 				}
-				cells[index] = it.Value()
+				cells[index] = it.Value().AsWritten()
 			}
 		} else if !v.IsNull() {
 			index := c.field(i, sql.TextColumn)

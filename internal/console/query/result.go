@@ -188,7 +188,7 @@ func (r *result) spread(values value.Row) (next row, _ error) {
 		} else if v.Kind == value.Object {
 			for it := v.Items(); len(r.headings) <= maxColumns && it.Next(); {
 				name := it.Name()
-				set(heading{i, name[:min(len(name), maxCellBytes)]}, it.Value())
+				set(heading{i, name[:min(len(name), maxCellBytes)]}, it.Value().AsWritten())
 			}
 		} else if !v.IsNull() {
 			set(heading{i, sql.TextColumn}, v)
