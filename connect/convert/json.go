@@ -205,8 +205,9 @@ func (c *jsonConverter) Decode(_ context.Context, target connect.Target, data []
 	case c.envelope && c.content == nil:
 		schema, value, err := c.decodeEnvelope(&r, target.Topic)
 		if err != nil && slices.ContainsFunc(target.Headers, isViewHeader) {
-			err = fmt.Errorf("%w; the record is a row of a materialized view, which "+
-				"`ottla connect capture VIEW --to TARGET` sends with its types", err)
+			err = fmt.Errorf("%w; the record is a row of a materialized view, so both key.converter and "+
+				"value.converter need that setting; for PostgreSQL, MySQL, MariaDB or Iceberg, "+
+				"`ottla connect capture VIEW --to TARGET` sends the rows with their types", err)
 		}
 		if err != nil {
 			return nil, nil, explain(data, err)
@@ -234,10 +235,11 @@ func explain(data []byte, err error) error {
 	return err
 }
 
+// errEnvelope puts no quotes around the members, because the worker hides quoted text as a part of the record.
 func errEnvelope() error {
 	return errors.New(
-		`JsonConverter with schemas.enable=true requires an object with exactly the members "schema" and "payload"; ` +
-			`for plain JSON, set schemas.enable=false in the converter's configuration`)
+		"JsonConverter with schemas.enable=true requires an object with exactly the members schema and payload; " +
+			"for plain JSON, set schemas.enable=false in the converter's configuration")
 }
 
 func (c *jsonConverter) decodeEnvelope(r *reader, topic string) (schema *connect.Schema, value any, err error) {

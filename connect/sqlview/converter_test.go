@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 func decode(t *testing.T, sqlType string, role connect.Role, record string) string {
@@ -66,6 +67,9 @@ func TestTheDefaultConverterNamesTheCommandForAView(t *testing.T) {
 	ofView := connect.Target{Headers: []connect.RawHeader{{Name: "ottla.view"}}}
 	_, _, err = c.Decode(t.Context(), ofView, []byte(`{"id":1}`))
 	if err == nil || !strings.Contains(err.Error(), "ottla connect capture VIEW --to") {
-		t.Errorf("got %v", err)
+		t.Fatalf("got %v", err)
+	}
+	if shown := secret.HideRow(err.Error(), nil); shown != err.Error() {
+		t.Errorf("the worker hides a part of the message: %s", shown)
 	}
 }

@@ -294,7 +294,8 @@ func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row 
 
 		// Reject keys that would not identify their own row in the table.
 		if v == nil && i < sh.keys && e.op != database.Insert {
-			return change{}, badRecordf("the key field %q is null", f.name)
+			return change{}, badRecordf("the key field %q is null, which a primary key cannot be; replace the null "+
+				"where the records are written: in a view, select and group by coalesce(column, replacement)", f.name)
 		}
 		if f.losesZero && (v == int64(0) || v == "0") {
 			return change{}, badRecordf("the key field %q is 0, which AUTO_INCREMENT would replace with another key; "+
