@@ -50,6 +50,9 @@ func (b *binder) rectangular(e *expr, leastDimensions int64) *expr {
 // applyWritten is apply for a function or operator in the query's text, as opposed to a call that the planner
 // generates. It gives arrays with several dimensions the meaning that they have in PostgreSQL.
 func (b *binder) applyWritten(op string, at syntax.Span, args ...*expr) *expr {
+	if part := b.extendedPath(op, at, args); part != nil {
+		return part
+	}
 	isArray := func(e *expr) bool { return hasDimensions(e.typ) }
 	if op == "array" && slices.ContainsFunc(args, func(e *expr) bool { return e.typ.IsVector() }) {
 		return b.failUnsupported(at, "an array of vectors is not supported")
@@ -210,7 +213,10 @@ func (b *binder) subscripts(s scope, e *syntax.Expr) *expr {
 		for _, step := range chain {
 			result = b.withSchemas(b.subscript(step.Span, result, b.expr(s, step.Args[1])), result.schemas.elements())
 		}
-		return result
+		if result.typ.IsJSON() {
+			return result
+		}
+		return unwrapped(result)
 	}
 
 	switch {

@@ -21,7 +21,7 @@ func (b *binder) asUntyped(e *expr) *expr {
 	if !e.typ.IsJSON() {
 		return e
 	}
-	return b.applyTyped(function.PlainJSON, e.typ.Sampled(), e.span, e)
+	return unwrapped(b.applyTyped(function.PlainJSON, e.typ.Sampled(), e.span, e))
 }
 
 // unspelled normalizes the text of a json scalar, so that equal values are identical and fall into one group. Other
@@ -209,7 +209,7 @@ func (b *binder) fromDocument(e *expr, to value.Type) *expr {
 	case value.Text:
 		return b.documentText(e)
 	case value.Bigint: // a half is rounded as for a numeric
-		return b.applyTyped(function.JSONNumber, e.typ.Sampled(), e.span, e)
+		return b.applyTyped(function.JSONNumber, e.typ.Sampled(), e.span, unwrapped(e))
 	}
 	return b.asUntyped(e)
 }

@@ -57,6 +57,7 @@ func (b *binder) unnest(input node, s scope, t *syntax.Table) (functionTable, sc
 	} else {
 		u.array, u.element.typ = b.functionRows(s, t)
 		u.element.schemas = u.array.schemas.elements()
+		u.element.extended = u.array.isExtended()
 		r.outputs = b.functionColumns(f, columns, t)
 	}
 	// The name of a scalar relation also means its only column, as in SELECT e FROM jsonb_array_elements(j) e.

@@ -78,6 +78,8 @@ func (c compiler) compile(e *expr) eval {
 		return c.arithmetic(e)
 	case opWithoutField:
 		return c.withoutField(e)
+	case opExtendedScalar, opExtendedText:
+		return c.extended(e)
 	case opOnlyValue:
 		return c.onlyValue(e)
 	case opNative:
@@ -384,6 +386,6 @@ func isOperation(functions function.Index, op string) bool {
 	return isFunction(functions, op) || isConversion || slices.Contains([]string{
 		"and", "or", "not", "is true", "is false", "is null",
 		"=", "<>", "<", "<=", ">", ">=", "is distinct", "nullif", "in",
-		"+", "-", "*", "/", "%", "case", "coalesce", opWithoutField,
+		"+", "-", "*", "/", "%", "case", "coalesce", opWithoutField, opExtendedScalar, opExtendedText,
 	}, op)
 }

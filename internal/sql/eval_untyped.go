@@ -206,7 +206,7 @@ func (c compiler) compareUntyped(e *expr, a, b value.Value) (order int, ok bool)
 		c.problems.report(e, err, becomesNull, a, b)
 		return 0, false
 	}
-	if order, ok = value.Compare(x, y); ok || isEquality(e.op) {
+	if order, ok = value.Compare(x, y); ok || isEquality(e.op) && !c.hidesScalar(x, y) {
 		return order, true
 	}
 	c.problems.report(e, errIncomparable, becomesNull, a, b)

@@ -26,6 +26,8 @@ type column struct {
 	literal *expr        // the literal that the column selects, whose type a UNION may still decide
 	// envelope is set for a * above a UNION or DISTINCT, to read Kafka Connect's envelope; see bind_envelope.go.
 	envelope envelopeReader
+	// extended marks a captured MongoDB document, or a part of one; see bind_extended.go.
+	extended bool
 	// ofLookup marks a key by which a subquery is grouped only to be joined; see check_subquery.go.
 	ofLookup bool
 	// exactKey is set for a value of a domain. Rows that agree in that column have identical values in this one.

@@ -273,7 +273,8 @@ func (in *input) badRecordWarning(kind int) string {
 func describeViewChanges(topic string) string {
 	return fmt.Sprintf(
 		"topic %s has the changes of a materialized view, so old versions and deletions are read as rows; "+
-			"reading the view as a table needs Read on the topic _ottla_sql", topic)
+			"for the current rows, query the view, or declare a table with the view's columns: "+
+			"CREATE TABLE name (%s, …) WITH (topic = '%[1]s')", topic, recordKeyColumn)
 }
 
 func describeBadKind(kind int) string {

@@ -62,7 +62,7 @@ func (b *base) newColumn() *column { return &column{owner: b.id} }
 
 // columnFor returns a new column for the values of e.
 func (b *base) columnFor(e *expr) *column {
-	c := &column{owner: b.id, typ: e.typ, schemas: e.schemas, rule: e.rule()}
+	c := &column{owner: b.id, typ: e.typ, schemas: e.schemas, rule: e.rule(), extended: e.isExtended()}
 	if e.isLiteral() {
 		c.literal = e
 	}

@@ -176,6 +176,8 @@ func advice(e *expr, reason error, values []value.Value) string {
 		return "; / keeps the fraction of a field without a type, so write div(a, b) for an integer"
 	case errors.Is(reason, errNullTime):
 		return "; exclude such rows with WHERE … IS NOT NULL"
+	case slices.ContainsFunc(values, isWrapper):
+		return `; the object is Extended JSON, so read its member, as in n."$numberLong"::bigint`
 	case !errors.Is(reason, errIncomparable) && !errors.Is(reason, errKind):
 	case text >= 0 && timestamp >= 0 && errors.Is(reason, errIncomparable):
 		if _, ok := value.Cast(values[text], value.Timestamp); !ok {

@@ -190,8 +190,8 @@ func (b *binder) member(object *expr, name syntax.Name, at syntax.Span) *expr {
 	if name.Quoted {
 		op = `."`
 	}
-	member := apply(op, at, asJSON(object), constant(value.String(name.Text), name.Span))
-	return b.withSchemas(member, object.schemas.member(name))
+	member := apply(op, at, asJSON(wrapperFor(object, name.Text)), constant(value.String(name.Text), name.Span))
+	return b.withSchemas(unwrapped(member), object.schemas.member(name))
 }
 
 // asJSON parses _key and _value, which are text, so that a query can look into them.

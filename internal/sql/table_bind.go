@@ -60,6 +60,7 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 			continue
 		}
 		col := p.compute(b.declaredColumn(s, t, c))
+		col.extended = c.Name == DocumentColumn && s.table.isCollection()
 		col.rule = t.ruleOf(c.Name)
 		r.outputs = append(r.outputs, output{c.Name, col, false})
 		if slices.Contains(t.PrimaryKey, c.Name) {

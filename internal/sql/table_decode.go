@@ -134,6 +134,9 @@ var errNoChange = errors.New("the record changes no row")
 // decodeRow fills the row of a scan.
 func (t *tableDecoder) decodeRow(d *decoder, r *kgo.Record, row value.Row) {
 	e, err := t.read(r)
+	if err == nil {
+		err = t.checkViewKey(r)
+	}
 	// MoveTo is the second half of a change of the primary key, which creates the row under its new key.
 	deleted := value.Bool(e.Kind != engine.Upsert && e.Kind != engine.MoveTo)
 	if decode.IsTemporary(err) {

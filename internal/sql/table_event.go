@@ -58,6 +58,12 @@ func (f *rowFormat) keepsDocuments() bool {
 	return len(f.Columns) == 2 && f.Columns[0].Name == "id" && f.Columns[1].Name == DocumentColumn
 }
 
+// isCollection reports whether a table, which may be nil, has MongoDB's change events. A captured SQL table can have
+// the same columns, but they are inferred.
+func (f *rowFormat) isCollection() bool {
+	return f != nil && f.Debezium && !f.Inferred && f.keepsDocuments()
+}
+
 // documentRow returns a row whose DocumentColumn is a document. Without a schema, an event has that as JSON text.
 func documentRow(document value.Value) value.Value {
 	if document.Kind == value.Text {

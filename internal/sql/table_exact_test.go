@@ -73,6 +73,32 @@ func TestExactValuesOfAChangeTable(t *testing.T) {
 	}
 }
 
+func TestACopyOfAViewsRecords(t *testing.T) {
+	data := topics{"t": keyedTopic(
+		`{"k":"a"}|{"k":"a","n":1}`, `{"k":null}|{"k":null,"n":2}`, `{"k":"b"}|{"k":"b","n":3}`,
+		`{"k":null}|{"k":null,"n":4}`, `{"k":"b"}|NULL`,
+	)}
+	for _, r := range data["t"] {
+		r.Headers = []kgo.RecordHeader{{Key: "ottla.view"}}
+	}
+	const (
+		query  = "SELECT k, n FROM t"
+		remedy = "_key text PRIMARY KEY"
+	)
+	byColumn, _, err := createTable(t, data, "CREATE TABLE t (k text PRIMARY KEY, n int)")
+	must(t, err)
+	for _, tables := range [][]sql.Table{nil, {byColumn}} {
+		if _, err := (setup{tables: tables}).run(t, data, query); !strings.Contains(fmt.Sprint(err), remedy) {
+			t.Errorf("with %d tables: got the error %v", len(tables), err)
+		}
+	}
+	table, _, err := createTable(t, data, "CREATE TABLE t ("+remedy+", k text, n int) WITH (topic = 't')")
+	must(t, err)
+	if rows, _ := tableRows(t, data, table, query, rand.New(rand.NewPCG(1, 1))); rows != `"a" 1; null 4` {
+		t.Errorf("got %s", rows)
+	}
+}
+
 func TestTheTopicOfMongoDBsSource(t *testing.T) {
 	data := topics{"t": keyedTopic(
 		`{"_id": 1}|{"_id": 1, "id": 7, "n": {"$numberLong": "5000000000"}, "x": NaN}`,
