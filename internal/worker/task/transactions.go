@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -61,7 +62,8 @@ func (s *source) tryTransactions(ctx context.Context) (obstacle, err error) {
 	switch err := store.InitProducer(limited, s.producer); {
 	case err == nil || ctx.Err() != nil:
 		return nil, ctx.Err()
-	case errclass.Unreachable(err):
+	// franz-go reports a denial by the coordinator lookup as a failed request, but that error has the broker's code.
+	case errclass.Unreachable(err) && !errors.As(err, new(*kerr.Error)):
 		return nil, fmt.Errorf("cannot initialize transactional ID %s: %w", s.TransactionalID, err)
 	default:
 		return store.Use{TransactionalID: s.TransactionalID}.Explain(err), nil
