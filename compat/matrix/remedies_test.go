@@ -37,7 +37,6 @@ const transforms = "org.apache.kafka.connect.transforms."
 
 // remedies are in the order of preference. A remedy that skips records is here only for a reader that cannot show them.
 var remedies = []remedy{
-	{"optional.for.nullables", setInWriter(settings{"value.converter.optional.for.nullables": "true"})},
 	{"decimal.handling.mode", setInWriter(settings{"decimal.handling.mode": "string"})},
 	{"decimal.format to NUMERIC", setInWriter(settings{"value.converter.decimal.format": "NUMERIC"})},
 	{"declare _id as the primary key", declare(byDocumentID)},

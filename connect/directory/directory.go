@@ -97,6 +97,8 @@ func connector(
 		ExactlyOnce: func(connect.Config) bool { return true },
 		CheckOffset: checkOffset,
 
+		// Any cell can be empty, and Protobuf has null only in an optional field.
+		PluginDefaults:      map[string]string{"optional.for.nullables": "true"},
 		PrefersTransactions: true,
 		EarlierDefaults:     fileformat.EarlierDefaults(),
 	}
