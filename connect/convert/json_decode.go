@@ -100,7 +100,7 @@ func untypedNumber(text []byte, whole bool) (any, error) {
 // printsAs reports whether the shortest text of a float is the same number as the text from which it was parsed.
 func printsAs(f float64, bits int, text []byte) bool {
 	const safeDigits = 15 // a float64 keeps this many
-	if bits == 64 && len(text) <= safeDigits+len(".") && bytes.IndexAny(text, "eE") < 0 {
+	if bits == 64 && len(text) <= safeDigits+len(".") && !bytes.ContainsAny(text, "eE") {
 		return true
 	}
 	var buf [32]byte

@@ -299,7 +299,7 @@ func (c *cursor) advance() error {
 		schema, value, err := read(size)
 		if malformed, ok := errors.AsType[malformedError](err); ok {
 			c.bad = malformed.error
-		} else if err == io.EOF { //nolint:errorlint // a wrapped io.EOF stands for an object that ends too early
+		} else if err == io.EOF { // a wrapped io.EOF stands for an object that ends too early
 			ended++
 		} else {
 			failure = err

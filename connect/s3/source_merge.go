@@ -138,7 +138,7 @@ func (m *merge) resume(ctx context.Context, c *cursor, err error) error {
 	if failure := cmp.Or(ctx.Err(), c.requestError()); failure != nil {
 		return failure
 	}
-	if err != io.EOF { //nolint:errorlint // a wrapped io.EOF stands for an object that ends too early
+	if err != io.EOF { // a wrapped io.EOF stands for an object that ends too early
 		where := fmt.Sprintf("%s after %d records", c.unit.first().name, c.at.Records)
 		if err := m.reject(where, c.explain(err)); err != nil {
 			return err
