@@ -8,7 +8,7 @@ import (
 
 func TestSQLRejectsATableThatIsNotCaptured(t *testing.T) {
 	suite.Slow(t)
-	c := newCopyRig(t, "CREATE TABLE t (id int PRIMARY KEY, n numeric(4,1))", "INSERT INTO t VALUES (1, 1)",
+	c := newCopyRig(t, "CREATE TABLE t (id numeric(3) PRIMARY KEY, n numeric(4,1))", "INSERT INTO t VALUES (1, 1)",
 		"CREATE TABLE other (id int PRIMARY KEY)")
 	c.expect(c.capture, "0")
 	c.expect("ottla sql 'CREATE MATERIALIZED VIEW v AS SELECT id FROM t'", "0")
@@ -30,9 +30,10 @@ func TestSQLRejectsATableThatIsNotCaptured(t *testing.T) {
 		c.await(ids("v"), want)
 	}
 
-	c.pg.Exec("shop", "INSERT INTO t VALUES (2, 'NaN')", "DELETE FROM t WHERE id = 1")
+	c.pg.Exec("shop", "INSERT INTO t VALUES ('NaN', 2)", "DELETE FROM t WHERE id = 1")
 	awaitError(`has suspended the table "public.t"`)
-	c.pg.Exec("shop", "UPDATE t SET n = 2")
+	c.pg.Exec("shop", "UPDATE t SET id = 2", "INSERT INTO other VALUES (1)")
+	c.await(ids("other"), "ids 1.") // the update has NaN as its old key, and would suspend the table again
 	c.expect("ottla connect snapshot shop public.t && "+ids("t"), "0", "ids 2.")
 
 	c.pg.Exec("shop", "ALTER TABLE t DROP CONSTRAINT t_pkey")
