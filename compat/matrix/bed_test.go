@@ -98,7 +98,7 @@ func (b *bed) command(ctx context.Context, args ...string) *exec.Cmd {
 
 // ottla runs a command, and returns its standard output.
 func (b *bed) ottla(input string, args ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(b.Context(), *patience)
+	ctx, cancel := context.WithTimeout(b.Context(), *maxWait)
 	defer cancel()
 	var messages bytes.Buffer
 	cmd := b.command(ctx, args...)
@@ -117,7 +117,7 @@ func (b *bed) directory(name string) (string, error) {
 	return dir, os.MkdirAll(dir, 0o750)
 }
 
-func (b *bed) await(try func() error) error { return wait.Poll(b.Context(), *patience, try) }
+func (b *bed) await(try func() error) error { return wait.Poll(b.Context(), *maxWait, try) }
 
 // settings are properties of a connector.
 type settings = map[string]string
@@ -179,7 +179,7 @@ func (b *bed) records(topic string) (records []*kgo.Record, _ error) {
 		return nil, err
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(b.Context(), *patience)
+	ctx, cancel := context.WithTimeout(b.Context(), *maxWait)
 	defer cancel()
 	for next := int64(0); next < ends[topic][0].Offset && ctx.Err() == nil; {
 		for _, r := range client.PollFetches(ctx).Records() {

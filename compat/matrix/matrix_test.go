@@ -28,7 +28,7 @@ import (
 var (
 	writerPattern = flag.String("writers", "", "a regular expression that selects writers")
 	readerPattern = flag.String("readers", "", "a regular expression that selects readers")
-	patience      = flag.Duration("patience", wait.Limit, "the longest wait for a writer or a reader")
+	maxWait       = flag.Duration("max-wait", wait.Limit, "the longest wait for a writer or a reader")
 	update        = flag.Bool("update", false, "rewrite testdata/gaps.txt; new gaps then still need their causes")
 )
 
