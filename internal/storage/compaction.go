@@ -361,7 +361,6 @@ func (c *Cleaner) run(ctx context.Context, run *cleaning, work func() error) (do
 	l.compacting.Store(true)
 	err = work()
 	l.compacting.Store(false)
-	l.disk.changed.Store(true) // the rewrite has ended, so .ottla_durable can record the log's segment sizes again
 	c.readBytes.Add(float64(run.read))
 	c.writtenBytes.Add(float64(run.written))
 	c.seconds.Observe(time.Since(began).Seconds())

@@ -191,6 +191,18 @@ func (o *output) close(drop bool) {
 // vanished, only the log. The next open then completes or rolls back the swap.
 func (o *output) replace(group []*segment, gen uint32) error {
 	l := o.l
+	// The new size is recorded outside the log's writer, so that appends do not wait for that sync too.
+	removed := -o.s.size
+	l.mu.Lock()
+	for _, s := range group {
+		removed += s.size
+	}
+	l.mu.Unlock()
+	r := &resize{shrinks: max(removed, 0)}
+	defer l.conclude(r)
+	if err := l.announce(r, gen); err != nil {
+		return err
+	}
 	return l.doHere(func() error {
 		if err := l.usable(); err != nil {
 			return err
@@ -258,6 +270,7 @@ func (o *output) swapIn(group []*segment, i int) error {
 	l.mu.Lock()
 	o.s.inheritAges(group[0])
 	l.segments = slices.Concat(l.segments[:i], []*segment{o.s}, l.segments[i+len(group):])
+	l.resize = nil // the segments have their new size
 	l.gen++
 	o.gen = l.gen
 	l.mu.Unlock()

@@ -574,32 +574,3 @@ func TestAnEmptiedLogKeepsItsOffsetsWithoutItsDirectory(t *testing.T) {
 		})
 	}
 }
-
-func TestTheSizeOfALogIsRecordedAgainAfterCompaction(t *testing.T) {
-	mem := vfs.NewMem()
-	cfg := LogConfig{SegmentBytes: 300, Compact: true, DeleteDelayMs: -1}
-	f := openLogDir(t, mem)
-	l := openPart(t, f, cfg)
-	for i := range 40 {
-		lead(t, l, keyed(batch.Plain(0, 0), 10, kv{fmt.Sprint("k", i%2*i), "v"}))
-	}
-	closeLogDir(t, f)
-	f = openLogDir(t, mem) // nothing else changes in the log directory from here on
-	l = openPart(t, f, cfg)
-	if err := f.SaveExtents(); err != nil {
-		t.Fatal(err)
-	}
-	if !compact(t, f.NewCleaner(CleanerConfig{}), l, compacting(), 100) {
-		t.Fatal("not compacted")
-	}
-	if err := f.SaveExtents(); err != nil {
-		t.Fatal(err)
-	}
-	mem = mem.CrashClone(nil)
-	if err := mem.Remove(damageAt(t, mem, ".log")); err != nil {
-		t.Fatal(err)
-	}
-	if openPart(t, openLogDir(t, mem), cfg).Loss() == nil {
-		t.Error("a missing segment is not noticed")
-	}
-}

@@ -57,7 +57,7 @@
 //	opening a log         recovery.go, recovery_files.go
 //	recovering segments   recovery_segments.go, recovery_scan.go, recovery_check.go, recovery_table.go
 //	offline recovery      recovery_offline.go
-//	detecting lost data   extent.go, incarnation.go, failure_marker.go, scrub.go
+//	detecting lost data   extent*.go, incarnation.go, failure_marker.go, scrub.go
 //	corruption            repair*.go, salvage.go, lost*.go
 //	tiered storage        tiered*.go
 //	a log directory       logdir*.go, file_cache.go, scheduler.go, throttle.go

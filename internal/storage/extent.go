@@ -40,9 +40,10 @@ type extent struct {
 
 	// sealed is the base offset of the segment that contains synced. The segments before it no longer grow, and bytes
 	// is their total size, counted from the segment that contains start. The size reveals a missing segment in the
-	// middle of the log. It is -1 during compaction.
+	// middle of the log. It is -1 if it is unknown.
 	sealed model.Offset
 	bytes  int64
+	resize *resize // the rewrite that bytes allows for, or nil; not stored
 
 	refill model.Offset // copy of Loss.Refill, in case the partition directory is lost while the log is being refetched
 }
@@ -52,8 +53,16 @@ type extent struct {
 func (e extent) exceeds(now extent) bool {
 	return e != extent{} &&
 		(e.id != now.id || e.start != now.start || e.written > now.written || e.sealed > now.sealed ||
-			e.refill > now.refill ||
-			e.bytes >= 0 && (now.bytes < 0 || e.sealed == now.sealed && e.bytes != now.bytes))
+			e.refill > now.refill || e.bytes >= 0 && e.sizeOutdated(now))
+}
+
+// sizeOutdated reports whether the recorded size may differ from the current size of the same segments.
+func (e extent) sizeOutdated(now extent) bool {
+	if e.sealed == now.sealed {
+		return e.bytes != now.bytes
+	}
+	// The two sizes count different segments, so only a rewrite tells that the older segments have changed.
+	return now.bytes < 0 || e.resize != now.resize
 }
 
 // extents is a LogDir's in-memory state for .ottla_durable, the file that records the offset range
@@ -96,8 +105,9 @@ func (l *Log) extent() extent {
 	e.syncedEpoch, _ = l.epochs.at(e.synced - 1)
 	e.writtenEpoch, _ = l.epochs.at(e.written - 1)
 	e.sealed = l.segments[l.findLocked(e.synced)].base
-	if !l.compacting.Load() {
-		e.bytes = l.bytesWithin(e.start, e.sealed)
+	e.bytes = l.bytesWithin(e.start, e.sealed)
+	if e.resize = l.resize; e.resize != nil {
+		e.bytes = max(e.bytes-e.resize.shrinks, 0)
 	}
 	return e
 }
@@ -127,6 +137,13 @@ func (f *LogDir) SaveExtents() error {
 	if err := f.Failed(); err != nil || !f.disk.changed.Swap(busy) && !busy {
 		return err
 	}
+	f.mu.Lock()
+	for _, l := range f.logs {
+		if l != nil { // the periodic saves also serve as the clock for Log.Cold
+			l.cold.Store(l.warm.Swap(l.end.Load()))
+		}
+	}
+	f.mu.Unlock()
 	f.writing.Lock()
 	defer f.writing.Unlock()
 	return f.saveExtentsLocked(stillOpen)
@@ -152,8 +169,6 @@ func (f *LogDir) saveExtentsLocked(closedBy string) error {
 		if l == nil { // the log is being opened, and keeps its entry from f.unopened
 			continue
 		}
-		// The periodic saves also serve as the clock for Log.Cold.
-		l.cold.Store(l.warm.Swap(l.end.Load()))
 		if now[tp] = l.extent(); now[tp] == (extent{}) {
 			delete(now, tp)
 		}

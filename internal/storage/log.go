@@ -183,7 +183,7 @@ type Log struct {
 
 	repair Repair
 
-	// warm is the log end offset at the latest update of .ottla_durable, and cold is the end offset at the update
+	// warm is the log end offset at the latest call of SaveExtents, and cold is the end offset at the call
 	// before that. Records below cold count as old (Log.Cold).
 	cold, warm atomic.Int64
 
@@ -215,7 +215,7 @@ type Log struct {
 }
 
 // guarded holds the fields that Log.mu guards. Only the writer changes them, except for sync,
-// journal, aux and hints.
+// journal, aux, hints and resize.
 type guarded struct {
 	cfg      *LogConfig // shared with other logs; never changed
 	segments []*segment // ascending, never empty; the last is the active one
@@ -224,7 +224,7 @@ type guarded struct {
 	hints    *hints                  // recently used file positions; nil until the log is read or written
 	gen      uint32                  // generation; changes when segments are removed or truncated
 	hasTxns  bool                    // some segment may have a transaction index
-	dropping int                     // deletions of old segments that are not yet durable, which a crash may undo
+	dropping int16                   // deletions of old segments that are not yet durable, which a crash may undo
 	sync     syncState
 	journal  journalUse
 	aux      []auxFile // files to sync before the recovery point advances (invariant D2)
@@ -232,6 +232,7 @@ type guarded struct {
 	arrivals *arrivalState // nil unless the log has had late records, or has adopted its leader's list of them
 
 	truncating *model.Offset // target end offset of a truncation in progress (invariant D10)
+	resize     *resize       // a rewrite of segments in progress (invariant D10)
 }
 
 // owned holds the fields that only the log's writer, or the goroutine that opens the log, may

@@ -31,6 +31,8 @@ type Patch struct {
 	file   vfs.File // nil until the first batch
 	size   int64
 	ranges []patchRange // in ascending offset order
+
+	shrinks int64 // the bytes by which the segments merged so far have become smaller
 }
 
 // patchRange is a sequence of staged batches that belong to one range of lost offsets and to one
@@ -166,10 +168,6 @@ func (p *Patch) invalidate(q *recoveryCheck) error {
 	first := p.ranges[0]
 	q.recorded.bytes = -1
 	q.recorded.syncedEpoch = model.NoEpoch
-	l.compacting.Store(true) // the sizes of its segments are about to change (invariant D10)
-	if err := l.lowerExtent(); err != nil {
-		return err
-	}
 
 	// Recovery scans every segment that has no offset index, also after a crash. The later segments need the scan too,
 	// because a restored batch can change their aborted transactions.
@@ -195,6 +193,7 @@ func (p *Patch) mergeSegment(s *segment, ranges []patchRange) error {
 	p.l.mu.Lock()
 	want := p.l.expectLocked()
 	limit := p.l.limit(p.l.findLocked(s.base))
+	gen := p.l.gen
 	p.l.mu.Unlock()
 	err := rewriteSegment(p.l.disk.fs, p.l.dir, s.base, func(w io.Writer, src vfs.File) (err error) {
 		if src == nil {
@@ -211,8 +210,13 @@ func (p *Patch) mergeSegment(s *segment, ranges []patchRange) error {
 		if err == io.EOF {
 			err = m.flush(noLimit)
 		}
+		if err != nil {
+			return err
+		}
 		rest = m.rest
-		return err
+		// A segment usually grows, but the restored batches of a compacted log can be smaller than their placeholders.
+		p.shrinks += max(s.size-m.written, 0)
+		return p.l.announce(&resize{shrinks: p.shrinks}, gen)
 	})
 	if err != nil || len(rest) == 0 {
 		return err
@@ -234,6 +238,7 @@ type merger struct {
 	end       model.Offset  // end offset of the batches written so far
 	onlyEmpty bool          // the segment has had only empty placeholder batches so far
 	rest      []batch.Batch // empty placeholder batches after the last staged range, not written yet
+	written   int64         // bytes
 }
 
 // flush writes the staged ranges that begin at or below an offset.
@@ -244,6 +249,7 @@ func (m *merger) flush(at model.Offset) error {
 			return err
 		}
 		m.end = r.to
+		m.written += r.size
 	}
 	return nil
 }
@@ -281,6 +287,7 @@ func (m *merger) take(b batch.Batch) error {
 			if _, err := m.w.Write(part); err != nil {
 				return err
 			}
+			m.written += int64(len(part))
 		}
 		m.rest = m.rest[:0]
 	}

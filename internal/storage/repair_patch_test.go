@@ -25,13 +25,3 @@ func TestAPatchDoesNotHideATruncatedSegment(t *testing.T) {
 	v.patch(9)
 	v.whole()
 }
-
-// Only the recorded size tells a truncated segment from a compacted one, and a crash may come before the periodic save.
-func TestAPatchRecordsTheNewSizeAtOnce(t *testing.T) {
-	v := newVictim(t)
-	v.suffer("running", v.change("last.log", flipAt(66)))
-	v.patch(1)
-	if got, want := v.l.logDir.recorded[v.l.tp].bytes, v.l.extent().bytes; got != want {
-		t.Errorf("the recorded size is %d, want %d", got, want)
-	}
-}

@@ -158,8 +158,8 @@ func (r *Repair) successor(o LogOptions, p *Patch) (*Log, error) {
 	l.retire()
 	l.mu.Lock()
 	l.gen++
-	// Log.extent reports no size during a compaction. The size is stable here, because a compaction needs the log's
-	// writer to swap segments.
+	// Log.extent leaves out what a pending compaction removes. That compaction will not swap segments any more, because
+	// it needs the log's writer.
 	if o.recorded.written > 0 {
 		o.recorded.bytes = l.bytesWithin(o.recorded.start, o.recorded.sealed)
 	}
@@ -197,10 +197,6 @@ func (r *Repair) successor(o LogOptions, p *Patch) (*Log, error) {
 	f.mu.Unlock()
 	f.disk.changed.Store(true)
 	_ = n.lowerExtent() // on error, either the log directory has failed or SaveExtents retries
-	// A patch has removed the recorded size. After a crash without it, a truncated segment would look compacted.
-	if p != nil {
-		_ = f.SaveExtents() // the periodic call repeats it and reports the error
-	}
 	return n, nil
 }
 
