@@ -186,12 +186,7 @@ func (r *rules) rebuild(w *batch.Builder, b batch.Batch, v batchAction, newHoriz
 			i++
 		}
 	}
-	// In these cases the records do not determine the batch's largest timestamp.
-	if v == emptyBatch || b.LogAppendTime() {
-		w.SetMaxTimestamp(b.MaxTimestamp())
-	}
-	w.SetLastOffset(b.LastOffset())
-	return w.Build()
+	return w.BuildInPlaceOf(b)
 }
 
 // txnRules tracks the transactions of a log as its batches are read.

@@ -150,6 +150,17 @@ func (b *Builder) Len() int { return int(b.count) }
 // Size returns the batch's current uncompressed size in bytes.
 func (b *Builder) Size() int { return len(b.buf) }
 
+// BuildInPlaceOf is Build for a batch that has some or none of the records of old. The result has the offset range of
+// old, so that consumers and the producer's sequence numbers see no gap.
+func (b *Builder) BuildInPlaceOf(old Batch) (Batch, error) {
+	// In these cases the records do not determine the batch's largest timestamp.
+	if b.Len() == 0 || old.LogAppendTime() {
+		b.SetMaxTimestamp(old.MaxTimestamp())
+	}
+	b.SetLastOffset(old.LastOffset())
+	return b.Build()
+}
+
 // Build completes the batch. The result is valid until the next Build or Reset. It returns
 // ErrInvalid for invalid offsets or a batch without records (but see SetLastOffset), and may also
 // return ErrTooLarge or ErrCodec.

@@ -96,10 +96,5 @@ func Without(codecs *batch.Codecs, b batch.Batch, removed func(model.Offset) boo
 	if builder.Len() == int(b.Count()) {
 		return nil, nil
 	}
-	// In these cases the records do not determine the batch's largest timestamp.
-	if builder.Len() == 0 || b.LogAppendTime() {
-		builder.SetMaxTimestamp(b.MaxTimestamp())
-	}
-	builder.SetLastOffset(b.LastOffset())
-	return builder.Build()
+	return builder.BuildInPlaceOf(b)
 }

@@ -81,11 +81,7 @@ func (r *Redactor) Redact(b batch.Batch) (_ batch.Batch, names []string, _ error
 			builder.AddAt(rec.Offset, rec.Timestamp, rec.Key, value, rec.Headers...)
 		}
 	}
-	if b.LogAppendTime() || builder.Len() == 0 {
-		builder.SetMaxTimestamp(b.MaxTimestamp())
-	}
-	builder.SetLastOffset(b.LastOffset())
-	redacted, err := builder.Build()
+	redacted, err := builder.BuildInPlaceOf(b)
 	slices.Sort(names)
 	return redacted, slices.Compact(names), err
 }
