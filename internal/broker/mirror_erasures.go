@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"math"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/copies"
@@ -30,18 +29,8 @@ func (p *Partition) EpochHistory(current model.Epoch) *copies.History {
 		return nil
 	}
 	h := &copies.History{Start: p.StartOffset(), End: p.Log().EndOffset()}
-	add := func(e copies.EpochStart) {
-		if n := len(h.Epochs); n == 0 || e.Epoch > h.Epochs[n-1].Epoch {
-			h.Epochs = append(h.Epochs, e)
-		}
-	}
-	// The local epochs are read first. An upload and a deletion in between then leave no epoch out.
-	local := p.Log().EpochStarts(math.MaxInt32)
-	for _, e := range p.RemoteEpochs() {
-		add(copies.EpochStart{Epoch: e.Epoch, Start: e.Start})
-	}
-	for _, e := range local {
-		add(copies.EpochStart{Epoch: model.Epoch(e[0]), Start: model.Offset(e[1])})
+	for _, e := range p.EpochStarts(p.Log()) {
+		h.Epochs = append(h.Epochs, copies.EpochStart(e))
 	}
 	if _, err := p.Lead(current); err != nil { // the log may have been truncated meanwhile
 		return nil

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 
 	"ottla.dev/ottla/internal/broker/tiered"
@@ -90,12 +91,21 @@ func remoteEpochEnd(
 	return epoch, end
 }
 
-// RemoteEpochs returns the leader epochs of the uploaded offsets, as far as they are known.
-func (p *Partition) RemoteEpochs() []chain.EpochStart {
+// EpochStarts returns the leader epochs of the uploaded offsets, as far as they are known, followed by the later epochs
+// of the local log. If both have an epoch, the uploaded segments have its real start, because local retention raises
+// the start in the local log.
+func (p *Partition) EpochStarts(log *storage.Log) (epochs []chain.EpochStart) {
+	// The local epochs are read first. An upload and a deletion in between then leave no epoch out.
+	local := log.EpochStarts(math.MaxInt32)
 	if c := p.exactChain(); c != nil {
-		return c.Epochs()
+		epochs = slices.Clip(c.Epochs())
 	}
-	return nil
+	for _, e := range local {
+		if n := len(epochs); n == 0 || model.Epoch(e[0]) > epochs[n-1].Epoch {
+			epochs = append(epochs, chain.EpochStart{Epoch: model.Epoch(e[0]), Start: model.Offset(e[1])})
+		}
+	}
+	return epochs
 }
 
 // Uploaded returns the first offset that is not in the object store yet, and whether the store has any records. The

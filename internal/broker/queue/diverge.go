@@ -2,9 +2,7 @@ package queue
 
 import (
 	"context"
-	"math"
 
-	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/coord/share"
 	"ottla.dev/ottla/internal/kafka/model"
 )
@@ -26,30 +24,16 @@ func (p *partition) history() share.History {
 		return share.History{}
 	}
 
-	// The local epochs are read first. An upload and a deletion in between then leave no epoch out.
-	local := log.EpochStarts(math.MaxInt)
+	var epochs []share.EpochStart
+	for _, e := range p.local.EpochStarts(log) {
+		epochs = append(epochs, share.EpochStart(e))
+	}
 	// The current epoch is listed even if it has no records yet.
-	if _, start := log.EpochEnd(p.epoch - 1); start >= 0 {
-		local = append(local, [2]int64{int64(p.epoch), int64(start)})
+	isListed := len(epochs) > 0 && epochs[len(epochs)-1].Epoch >= p.epoch
+	if _, start := log.EpochEnd(p.epoch - 1); start >= 0 && !isListed {
+		epochs = append(epochs, share.EpochStart{Epoch: p.epoch, Start: start})
 	}
-	return share.History{Epochs: joinEpochs(p.local.RemoteEpochs(), local), End: log.EndOffset()}
-}
-
-// joinEpochs returns the epochs of the tiered segments, followed by the later epochs of the local log. If both have an
-// epoch, the tiered segments have its real start, because local retention raises the start in the local log.
-func joinEpochs(remote []chain.EpochStart, local [][2]int64) (epochs []share.EpochStart) {
-	add := func(epoch model.Epoch, start model.Offset) {
-		if len(epochs) == 0 || epoch > epochs[len(epochs)-1].Epoch {
-			epochs = append(epochs, share.EpochStart{Epoch: epoch, Start: start})
-		}
-	}
-	for _, e := range remote {
-		add(e.Epoch, e.Start)
-	}
-	for _, e := range local {
-		add(model.Epoch(e[0]), model.Offset(e[1]))
-	}
-	return epochs
+	return share.History{Epochs: epochs, End: log.EndOffset()}
 }
 
 // reportRewind logs and counts that a share coordinator has discarded state.

@@ -372,7 +372,7 @@ func (p *product) cluster() {
 	p.must("cluster elect pair --execute")
 	p.must("cluster reassign pair --to 2,1 --execute")
 	p.json("cluster elect pair")
-	// The elastic topics may have grown onto the second broker, and the drain would wait for the balancer to undo that.
+	// The elastic topics may have grown onto the second broker, and only the balancer moves their replicas away.
 	p.must("config set cluster ottla.rebalance.enable=true")
 	p.exit("replicas cannot be moved", "cluster drain 2 --execute")
 	p.close(second)
