@@ -31,7 +31,7 @@ type matcher struct {
 	filter  *filter.Filter // nil without --where
 
 	lacksRegistry bool // a lookup has found no registry
-	byOldRow      bool // the last matching record is a change event whose new row the filter has not matched
+	byOldRow      bool // the last matching record is an update that the filter matches only because of its old row
 	sawKey        bool
 	sawValue      bool // the filter has had a record with a value
 }
@@ -94,16 +94,21 @@ func (m *matcher) matchFilter(r *kgo.Record) (_ bool, failure error) {
 	}
 	m.sawValue = m.sawValue || r.Value != nil
 	decoded := m.decode(r)
-	readings := decoded.Value.RowReadings()
+	event := decoded.Value
+	readings := event.RowReadings()
 	m.byOldRow = false
 	if readings == nil {
 		return decoded.Match(m.filter)
 	}
-	for i, reading := range readings {
+	for _, reading := range readings {
 		decoded.Value = reading
 		matches, err := decoded.Match(m.filter)
 		if matches {
-			m.byOldRow = i > 0
+			if unchanged, isUpdate := event.Unchanged(); isUpdate {
+				decoded.Value = unchanged
+				stillMatches, _ := decoded.Match(m.filter) // in doubt, the row may be another person's
+				m.byOldRow = !stillMatches
+			}
 			return true, nil
 		}
 		failure = cmp.Or(failure, err)

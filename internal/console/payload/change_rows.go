@@ -16,6 +16,34 @@ import (
 // another value. Each reading is the event with one row as its new row, and with that row's columns as further fields.
 // The reading of the real new row comes first. The readings are only for Message.Match.
 func (p Payload) RowReadings() (readings []Payload) {
+	rows := p.changeRows()
+	for _, row := range []string{rows["after"], rows["before"]} {
+		if row != "" {
+			readings = append(readings, p.with(`{"after":`+row+"}", row))
+		}
+	}
+	return readings
+}
+
+// Unchanged returns the first of the RowReadings with its new row as the old row too. A filter that matches the event
+// but not this reading depends on what the update has replaced.
+func (p Payload) Unchanged() (_ Payload, isUpdate bool) {
+	rows := p.changeRows()
+	row := rows["after"]
+	if row == "" || rows["before"] == "" {
+		return p, false
+	}
+	return p.with(`{"before":`+row+`,"after":`+row+"}", row), true
+}
+
+// with returns the value with the members of further JSON objects.
+func (p Payload) with(objects ...string) Payload {
+	p.typed = joinObjects(append([]string{cmp.Or(p.typed, p.Text)}, objects...)...)
+	return p
+}
+
+// changeRows returns the members of a change event that are objects, or nil for another value.
+func (p Payload) changeRows() map[string]string {
 	if !p.IsJSON() || !strings.Contains(p.Text, `"op"`) { // it saves scanning most other values
 		return nil
 	}
@@ -31,17 +59,7 @@ func (p Payload) RowReadings() (readings []Payload) {
 		default:
 		}
 	}
-	add := func(objects ...string) {
-		reading := p
-		reading.typed = joinObjects(objects...)
-		readings = append(readings, reading)
-	}
-	for _, row := range []string{rows["after"], rows["before"]} {
-		if row != "" {
-			add(event, `{"after":`+row+"}", row)
-		}
-	}
-	return readings
+	return rows
 }
 
 // joinObjects returns a JSON object with the members of all objects. Of equal names, a filter takes the last.
