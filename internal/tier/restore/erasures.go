@@ -56,6 +56,12 @@ func (s *source) erasures(ctx context.Context, parts []point.Partition, others [
 	return all, nil
 }
 
+// pointErasures has the erasures in the metadata of a point.
+type pointErasures struct {
+	point    point.ID
+	erasures []erasure.Erasure
+}
+
 // laterErasures returns the erasures in the metadata of the cluster's newest point, if that is not the restored point.
 // The restore needs that metadata if a user has deleted objects in _erasures/, or has copied only the cluster's prefix.
 func (s *source) laterErasures(ctx context.Context) ([]erasure.Erasure, error) {
@@ -67,12 +73,16 @@ func (s *source) laterErasures(ctx context.Context) ([]erasure.Erasure, error) {
 		if id.Sequence() <= s.Point.ID.Sequence() {
 			break
 		}
+		if id == s.later.point { // a point never changes
+			return s.later.erasures, nil
+		}
 		img, err := metadataOf(ctx, s.store, s.Point.Cluster, id)
 		// Damage to a newer point is a usual reason to restore an older one, so it must not stop the restore.
 		_, isDamaged := errors.AsType[*point.DamageError](err)
 		switch {
 		case err == nil:
-			return erasure.All(img, 0).Erasures, nil
+			s.later = pointErasures{point: id, erasures: erasure.All(img, 0).Erasures}
+			return s.later.erasures, nil
 		case !isDamaged && !point.Unreadable(err) && !errors.Is(err, objstore.ErrNotFound):
 			return nil, fmt.Errorf("reading the erasures of the later backup %s: %w", id, err)
 		}

@@ -23,6 +23,8 @@ type source struct {
 	codecs *batch.Codecs
 	// lost is the damage that was found before any records were read.
 	lost []point.Damage
+	// later is the last result of laterErasures.
+	later pointErasures
 }
 
 func openSource(store objstore.Store, p *point.Point, key string) (*source, error) {
