@@ -201,11 +201,16 @@ func (h *history) current() *version {
 // part returns the partition's part of an erasure. In a compacted topic, a follower can have older values that the
 // leader has compacted away, so the part makes each replica compact its log up to the keys' newest records.
 // watchTombstones needs that offset in other topics too.
-func (p *partition) part(set erased.Set) erasure.Partition {
+func (p *partition) part(id erasure.ID, set erased.Set) erasure.Partition {
 	part := erasure.Partition{TopicID: p.topic.ID, Index: p.index, Ranges: set.Ranges()}
 	for _, h := range p.keys.byKey {
-		if current := h.current(); current != nil {
-			part.CompactBelow = max(part.CompactBelow, current.at.End)
+		current := h.current()
+		if current == nil {
+			continue
+		}
+		part.CompactBelow = max(part.CompactBelow, current.at.End)
+		if current.erasure == id && !set.Has(current.at.Epoch, current.at.First) {
+			part.Tombstones = append(part.Tombstones, current.at)
 		}
 	}
 	return part

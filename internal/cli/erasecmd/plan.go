@@ -174,7 +174,7 @@ func (p *plan) erasures(s *search) (all []erasure.Erasure) {
 		for _, t := range s.topics {
 			for _, part := range t.partitions {
 				if set := setOf(part); !set.Empty() {
-					e.Partitions = append(e.Partitions, part.part(set))
+					e.Partitions = append(e.Partitions, part.part(id, set))
 				}
 			}
 		}

@@ -186,7 +186,7 @@ func (c *receiptCheck) tombstonePlaces(
 		c.tombstones, err = c.watchTombstones(ctx, e, receipt.Topics)
 	}
 	if err == nil {
-		err = c.tombstones.update(ctx)
+		err = c.tombstones.update(ctx, e)
 	}
 	if err == nil && c.execute && isSettled(receipt) {
 		hasGrown, err = c.tombstones.eraseExpired(ctx)

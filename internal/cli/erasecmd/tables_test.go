@@ -61,6 +61,22 @@ func TestNoOlderValueOfATableBecomesCurrent(t *testing.T) {
 	}
 }
 
+// Backups can still have the tombstone, and so the key.
+func TestAReceiptFollowsATombstoneThatCompactionHasRemoved(t *testing.T) {
+	inBubble(t, 1, nil, func(r *rig) {
+		r.c.CreateTopic("people", 1,
+			memcluster.Props{"cleanup.policy": "compact", "delete.retention.ms": "1000", "max.compaction.lag.ms": "1000"})
+		r.write("people", 0, "ann=1", "bob=2")
+		id := r.erase("erase people --key ann", "wrote 1 tombstone")
+		r.write("people", 0, "bob=3")
+		bubble.Elapse(5 * time.Minute)
+		r.has("people", "0:3:bob")
+		r.expect("erase --receipt "+id, 3, "tombstones\tpeople\tpending")
+		r.expect("erase --execute --wait --receipt "+id, 0, "complete\t2\t")
+		r.expect("erase --receipt "+id, 0)
+	})
+}
+
 func TestAKeyThatIsNotTheRowsKeepsOtherPeoplesRecords(t *testing.T) {
 	for _, fields := range []string{"", `,"primary_key":["id"]`} {
 		inBubble(t, 1, nil, func(r *rig) {
@@ -82,7 +98,9 @@ func TestARowThatHasGoneToAnotherPersonIsNotDeleted(t *testing.T) {
 			return fmt.Sprintf(`9={"before":{"customer":%d},"after":{"customer":%d},"op":"u"}`, before, after)
 		}
 		r.write("orders", 0, event(42, 42), event(42, 7))
-		r.expect("erase orders --where value.customer=42 --execute", 1, "matches only by its old row")
+		for _, field := range []string{"customer", "after.customer", "before.customer"} {
+			r.expect("erase orders --execute --where value."+field+"=42", 1, "matches only by its old row")
+		}
 		r.write("orders", 0, event(7, 7))
 		r.erase("erase orders --where value.customer=42", "erased 2 records, and wrote 0 tombstones")
 		r.has("orders", "0:2:9")

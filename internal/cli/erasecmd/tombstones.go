@@ -22,6 +22,9 @@ import (
 // A tombstone has the person's key, but it cannot be erased at once: consumers need delete.retention.ms to read it. So
 // the receipt stays pending while it exists. A header with the erasure's ID lets this file find it without the key, and
 // add it to the same erasure later. The receipt then covers its bytes like those of any other record.
+//
+// Compaction may remove the tombstone first, while backups still have it. The erasure therefore stores its position
+// too, and this file adds that position to the erasure in the same way.
 
 const (
 	erasureHeader = "ottla.erasure"
@@ -93,6 +96,8 @@ type tombstoneWatch struct {
 	partitions []*partition
 	// expiry has the time at which the last tombstone of each topic may be erased.
 	expiry map[*topic]time.Time
+	// removed has, as its Ranges, the tombstones that have left the log without being erased.
+	removed []erasure.Partition
 }
 
 // watchTombstones returns a watch of the erasure's partitions that may have tombstones. In a topic that is not
@@ -140,6 +145,9 @@ func (r *run) watchTombstones(ctx context.Context, e erasure.Erasure, names []st
 			p.end = min(p.end, int64(part.CompactBelow))
 		}
 		if start := admin.LookupOffset(starts, part.Topic, part.Index); start != nil {
+			for _, r := range part.Tombstones { // a broker's clock may be further off than clockSkew
+				*start = min(*start, int64(r.First))
+			}
 			p.next = fetch.At(*start)
 		}
 		w.partitions = append(w.partitions, p)
@@ -148,7 +156,7 @@ func (r *run) watchTombstones(ctx context.Context, e erasure.Erasure, names []st
 }
 
 // update reads the tombstones again, and narrows each partition's range to them.
-func (w *tombstoneWatch) update(ctx context.Context) error {
+func (w *tombstoneWatch) update(ctx context.Context, e erasure.Erasure) error {
 	err := w.readEach(ctx, w.partitions, func(ctx context.Context, p *partition, source *fetch.Topic) error {
 		p.matches = nil
 		at := p.next
@@ -173,10 +181,36 @@ func (w *tombstoneWatch) update(ctx context.Context) error {
 			w.expiry[p.topic] = at
 		}
 	}
+	w.removed = nil
+	for _, part := range e.Partitions {
+		if ranges := w.removedIn(part); len(ranges) > 0 {
+			w.removed = append(w.removed,
+				erasure.Partition{TopicID: part.TopicID, Topic: part.Topic, Index: part.Index, Ranges: ranges})
+		}
+	}
 	return nil
 }
 
-// eraseExpired adds the expired tombstones to the erasure, and reports whether there were any.
+// removedIn returns the tombstones of a partition that are neither erased nor in the log.
+func (w *tombstoneWatch) removedIn(part erasure.Partition) (removed []erased.Range) {
+	known := part.Ranges
+	for _, p := range w.partitions {
+		if p.topic.Name == part.Topic && p.index == part.Index {
+			known = slices.Concat(known, p.matches)
+		}
+	}
+	set := erased.New(known...)
+	for _, r := range part.Tombstones {
+		for offset := r.First; offset < r.End; offset++ {
+			if !set.Has(r.Epoch, offset) {
+				removed = append(removed, erased.Record(r.Epoch, offset))
+			}
+		}
+	}
+	return removed
+}
+
+// eraseExpired adds the expired and the removed tombstones to the erasure, and reports whether there were any.
 func (w *tombstoneWatch) eraseExpired(ctx context.Context) (bool, error) {
 	now := time.Now()
 	stays := func(p *partition) bool { return w.expiry[p.topic].After(now) }
@@ -185,7 +219,7 @@ func (w *tombstoneWatch) eraseExpired(ctx context.Context) (bool, error) {
 	if err := w.readEach(ctx, due, w.readHistories); err != nil {
 		return false, err
 	}
-	e := erasure.Erasure{ID: w.id}
+	e := erasure.Erasure{ID: w.id, Partitions: slices.Clone(w.removed)}
 	for _, p := range due {
 		var ranges []erased.Range
 		for _, h := range p.keys.byKey {
@@ -193,13 +227,14 @@ func (w *tombstoneWatch) eraseExpired(ctx context.Context) (bool, error) {
 				ranges = append(ranges, v.at)
 			}
 		}
-		e.Partitions = append(e.Partitions, p.part(erased.New(append(ranges, p.matches...)...)))
+		e.Partitions = append(e.Partitions, p.part(w.id, erased.New(append(ranges, p.matches...)...)))
 	}
 	if _, err := w.admin.Erase(ctx, e); err != nil {
 		return false, fmt.Errorf("cannot erase the expired tombstones: %w", err)
 	}
 	w.partitions = slices.DeleteFunc(w.partitions, func(p *partition) bool { return !stays(p) })
-	return len(due) > 0, nil
+	w.removed = nil
+	return len(e.Partitions) > 0, nil
 }
 
 // places returns a pending place for each topic that has tombstones.
@@ -215,6 +250,13 @@ func (w *tombstoneWatch) places() (places []erasure.Place) {
 	for _, t := range topics {
 		pending := tombstonesLeft(counts[t], w.expiry[t], w.id)
 		places = append(places, erasure.Place{Kind: tombstonePlace, Name: t.Name, Pending: pending})
+	}
+	for _, part := range w.removed {
+		if !slices.ContainsFunc(places, func(p erasure.Place) bool { return p.Name == part.Topic }) {
+			pending := fmt.Sprintf("tombstones with the key have left the log, but may have copies; "+
+				"once the disks are done, run %s", finding.Ottla("erase --receipt %s --execute", w.id))
+			places = append(places, erasure.Place{Kind: tombstonePlace, Name: part.Topic, Pending: pending})
+		}
 	}
 	return places
 }

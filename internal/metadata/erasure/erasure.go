@@ -13,6 +13,7 @@ package erasure
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -77,6 +78,9 @@ type Partition struct {
 	// leader has compacted away, and that the client has therefore not found. Each replica compacts its log below this
 	// offset, which must be beyond the keys' newest records or tombstones.
 	CompactBelow model.Offset `json:"compact_below,omitempty"`
+	// Tombstones are the tombstones that the command has written. They have the erased keys, but consumers must read
+	// them first, so a later request adds them to Ranges. By then compaction may have left them only in backups.
+	Tombstones []erased.Range `json:"tombstones,omitempty"`
 }
 
 // Name returns the partition's name, if Topic is set.
@@ -102,8 +106,8 @@ func (e Erasure) Check() error {
 	}
 	ranges := 0
 	for _, p := range e.Partitions {
-		ranges += len(p.Ranges)
-		for _, r := range p.Ranges {
+		ranges += len(p.Ranges) + len(p.Tombstones)
+		for _, r := range slices.Concat(p.Ranges, p.Tombstones) {
 			if r.First < 0 || r.End <= r.First || r.Epoch < model.NoEpoch {
 				return fmt.Errorf("the offsets %d to %d in leader epoch %d are invalid", r.First, r.End-1, r.Epoch)
 			}
@@ -121,18 +125,25 @@ func (e Erasure) Check() error {
 // Split divides an erasure into parts that each fit one request.
 func (e Erasure) Split() (parts []Erasure) {
 	room := 0
+	take := func(rest *[]erased.Range) []erased.Range {
+		taken := (*rest)[:min(room, len(*rest))]
+		*rest = (*rest)[len(taken):]
+		room -= len(taken)
+		return taken
+	}
 	for _, p := range e.Partitions {
-		for rest := p.Set().Ranges(); len(rest) > 0; {
+		ranges := p.Set().Ranges()
+		tombstones := erased.New(p.Tombstones...).Ranges()
+		for len(ranges)+len(tombstones) > 0 {
 			if room == 0 || len(parts[len(parts)-1].Partitions) == MaxPartitions {
 				parts = append(parts, Erasure{ID: e.ID})
 				room = MaxRanges
 			}
-			n := min(room, len(rest))
+			part := Partition{TopicID: p.TopicID, Index: p.Index, CompactBelow: p.CompactBelow}
+			part.Ranges = take(&ranges)
+			part.Tombstones = take(&tombstones)
 			last := &parts[len(parts)-1]
-			last.Partitions = append(last.Partitions,
-				Partition{TopicID: p.TopicID, Index: p.Index, Ranges: rest[:n], CompactBelow: p.CompactBelow})
-			rest = rest[n:]
-			room -= n
+			last.Partitions = append(last.Partitions, part)
 		}
 	}
 	return parts

@@ -26,11 +26,13 @@ func TestAnIDHasNoRoomForText(t *testing.T) {
 // The values are those of docs/formats/ottla.md. Every later release must read them.
 func TestStoredValues(t *testing.T) {
 	var p Partition
-	for _, value := range []string{"5:100,7+2", "compact:200"} {
+	values := []string{"5:100,7+2", "compact:200", "tombstones:5:199"}
+	for _, value := range values {
 		p.addStored(value)
 	}
 	want := []erased.Range{erased.Record(5, 100), {Epoch: 5, First: 108, End: 111}}
-	if !slices.Equal(p.Ranges, want) || p.CompactBelow != 200 || !slices.Equal(encode(p.Set()), []string{"5:100,7+2"}) {
+	if !slices.Equal(p.Ranges, want) || p.CompactBelow != 200 || !slices.Equal(p.storedValues(), values) ||
+		!slices.Equal(p.Tombstones, []erased.Range{erased.Record(5, 199)}) {
 		t.Errorf("got %+v", p)
 	}
 }
@@ -44,8 +46,9 @@ func TestALargeErasureIsStoredWhole(t *testing.T) {
 			const step = math.MaxInt64 / (2 * MaxRanges)
 			p.Ranges = append(p.Ranges, erased.Range{Epoch: 1, First: i * step, End: i*step + step/2})
 		}
+		p.Tombstones = p.Ranges[:min(len(p.Ranges), MaxRanges+1)]
 		e.Partitions = append(e.Partitions, p)
-		want[index] = p.Set().Len()
+		want[index] = p.Set().Len() + int64(len(p.Tombstones))
 	}
 	if e.Check() == nil {
 		t.Error("one request takes it")
@@ -57,7 +60,7 @@ func TestALargeErasureIsStoredWhole(t *testing.T) {
 		}
 		for _, p := range part.Partitions {
 			var stored Partition
-			for _, value := range encode(p.Set()) {
+			for _, value := range p.storedValues() {
 				stored.addStored(value)
 				if len(value) > math.MaxInt16 {
 					t.Fatalf("a value has %d bytes", len(value))
@@ -66,7 +69,7 @@ func TestALargeErasureIsStoredWhole(t *testing.T) {
 			if !slices.Equal(stored.Set().Ranges(), p.Ranges) {
 				t.Fatalf("partition %d has changed", p.Index)
 			}
-			got[p.Index] += stored.Set().Len()
+			got[p.Index] += stored.Set().Len() + int64(len(stored.Tombstones))
 		}
 	}
 	if !maps.Equal(got, want) {

@@ -22,12 +22,14 @@ import (
 // A key such as ottla.erased.20270109T134000Z-3fa9c2d1.0.9e107d9d372bb682 has the erasure, the partition and a checksum
 // of the value. A request can therefore be repeated, and can never replace what another has stored. The value 5:100,7+2
 // has the leader epoch, and then for each range its distance from the end of the previous one and its further records:
-// the offsets 100 and 108 to 110. A value such as compact:200 is Partition.CompactBelow.
+// the offsets 100 and 108 to 110. A value such as compact:200 is Partition.CompactBelow, and tombstones:5:199
+// has Partition.Tombstones.
 
 const (
-	resourcePrefix = "erasures:" // followed by a topic ID
-	keyPrefix      = "ottla.erased."
-	compactPrefix  = "compact:"
+	resourcePrefix  = "erasures:" // followed by a topic ID
+	keyPrefix       = "ottla.erased."
+	compactPrefix   = "compact:"
+	tombstonePrefix = "tombstones:"
 
 	// rangesPerValue keeps a value below the 32,767 bytes that a config can have.
 	rangesPerValue = 800
@@ -50,11 +52,7 @@ func checksum(text string) uint64 {
 func (e Erasure) ConfigRecords(img *image.Image) (records []record.Metadata) {
 	for _, p := range e.Partitions {
 		res := resource(p.TopicID)
-		values := encode(p.Set())
-		if p.CompactBelow > 0 {
-			values = append(values, fmt.Sprint(compactPrefix, int64(p.CompactBelow)))
-		}
-		for _, value := range values {
+		for _, value := range p.storedValues() {
 			key := fmt.Sprintf("%s%s.%d.%016x", keyPrefix, e.ID, p.Index, checksum(value))
 			if img.Config(res)[key] != value {
 				records = append(records, res.Record(key, &value))
@@ -62,6 +60,17 @@ func (e Erasure) ConfigRecords(img *image.Image) (records []record.Metadata) {
 		}
 	}
 	return records
+}
+
+func (p Partition) storedValues() []string {
+	values := encode(p.Set())
+	if p.CompactBelow > 0 {
+		values = append(values, fmt.Sprint(compactPrefix, int64(p.CompactBelow)))
+	}
+	for _, value := range encode(erased.New(p.Tombstones...)) {
+		values = append(values, tombstonePrefix+value)
+	}
+	return values
 }
 
 func encode(s erased.Set) (values []string) {
@@ -86,7 +95,7 @@ func encode(s erased.Set) (values []string) {
 	return values
 }
 
-// number parses a number that encode or ConfigRecords has written.
+// number parses a number that storedValues has written.
 func number(text string) int64 {
 	n, _ := strconv.ParseInt(text, 10, 64) // an absent number is 0
 	return n
@@ -96,16 +105,24 @@ func number(text string) int64 {
 func (p *Partition) addStored(value string) {
 	if below, found := strings.CutPrefix(value, compactPrefix); found {
 		p.CompactBelow = max(p.CompactBelow, model.Offset(number(below)))
-		return
+	} else if ranges, found := strings.CutPrefix(value, tombstonePrefix); found {
+		p.Tombstones = appendDecoded(p.Tombstones, ranges)
+	} else {
+		p.Ranges = appendDecoded(p.Ranges, value)
 	}
+}
+
+// appendDecoded appends the ranges of a value that encode has returned.
+func appendDecoded(ranges []erased.Range, value string) []erased.Range {
 	epoch, list, _ := strings.Cut(value, ":")
 	end := model.Offset(0)
 	for text := range strings.SplitSeq(list, ",") {
 		distance, further, _ := strings.Cut(text, "+")
 		first := end + model.Offset(number(distance))
 		end = first + 1 + model.Offset(number(further))
-		p.Ranges = append(p.Ranges, erased.Range{Epoch: model.Epoch(number(epoch)), First: first, End: end})
+		ranges = append(ranges, erased.Range{Epoch: model.Epoch(number(epoch)), First: first, End: end})
 	}
+	return ranges
 }
 
 func parseKey(key string) (_ ID, partition int32) {
