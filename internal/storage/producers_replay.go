@@ -32,6 +32,18 @@ func (l *Log) loadProducers(end model.Offset) error {
 	return l.loadProducersFrom(all, end, 0)
 }
 
+// snapshotEntries returns the producer state as the log's snapshots store it. A tiered or compacted log may have lost
+// a producer's recent batches by the next start, so its snapshots have them all.
+//
+// A follower that copies a log only after its compaction never sees the removed batches. If it then becomes the leader
+// while the producer still retries one, it rejects the retry, and the producer writes the records again.
+func (l *Log) snapshotEntries() []format.ProducerEntry {
+	if l.cfg.Tiered || l.cfg.Compact {
+		return l.producers.FullSnapshot()
+	}
+	return l.producers.Snapshot()
+}
+
 // backfillBytes is how much of a log is replayed after a crash, even if a newer snapshot covers it.
 // A snapshot has only the last batch of each producer, but a producer that received no responses
 // retries all its in-flight batches.

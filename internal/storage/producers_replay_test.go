@@ -3,6 +3,7 @@ package storage
 import (
 	"testing"
 
+	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
@@ -28,4 +29,33 @@ func TestRetriesAreDeduplicatedAfterACrash(t *testing.T) {
 		}
 	}
 	lead(t, l, produced(7, 0, n, 1, 1000))
+}
+
+func TestRetriesAreDeduplicatedAfterCompactionHasRemovedTheirBatches(t *testing.T) {
+	for _, when := range []string{"clean stop", "crash"} {
+		mem := vfs.NewMem()
+		cfg := LogConfig{Compact: true}
+		f := openLogDir(t, mem)
+		l := openPart(t, f, cfg)
+		update := func(seq int32) batch.Batch {
+			o := batch.Plain(0, 0)
+			o.Producer = model.Producer{ID: 7}
+			o.Sequence = seq
+			return keyed(o, 10, kv{"k", "v"})
+		}
+		for seq := range int32(5) {
+			lead(t, l, update(seq))
+		}
+		compact(t, f.NewCleaner(CleanerConfig{}), l, compacting(), 100)
+		wantRecords(t, l, "4 k=v")
+		if when == "clean stop" {
+			closeLogDir(t, f)
+		}
+		l = openPart(t, openLogDir(t, mem.CrashClone(nil)), cfg)
+		for seq := range int32(5) {
+			if a := put(l, &Append{Batch: update(seq)}); a.Err != nil || !a.Duplicate || a.Base != model.Offset(seq) {
+				t.Errorf("batch %d after a %s: duplicate %v at %d, %v", seq, when, a.Duplicate, a.Base, a.Err)
+			}
+		}
+	}
 }

@@ -18,14 +18,6 @@ import (
 // local segment is made durable before earlier segments are deleted. A replica that starts in the middle of the log
 // gets that state through RestartWith.
 
-// snapshotEntries returns the producer state as the log's snapshots store it.
-func (l *Log) snapshotEntries() []format.ProducerEntry {
-	if l.cfg.Tiered {
-		return l.producers.FullSnapshot()
-	}
-	return l.producers.Snapshot()
-}
-
 // keepProducers is called before the segments below the log start offset are deleted. For a tiered log, it makes sure
 // that there is a durable snapshot at the first segment that remains.
 func (l *Log) keepProducers() error {

@@ -15,7 +15,7 @@ import (
 // A State knows the last five batches of each producer, but Kafka's snapshot format stores only the last. If a producer
 // has five written but unacknowledged batches and retries them after the restart, the first would be rejected as out of
 // order. There are two remedies. Backfill reads the earlier batches from the log. FullSnapshot stores them as
-// additional entries, for tiered logs, which may no longer have the batches locally.
+// additional entries, for tiered and compacted logs, which may no longer have the batches.
 
 // Entry returns a producer's state as a snapshot stores it, and whether the producer is known.
 func (ps *State) Entry(id int64) (format.ProducerEntry, bool) {
