@@ -405,7 +405,7 @@ func (r *cleaning) rewrite(ctx context.Context, group []*segment, rule batchRule
 		r.gen = o.gen
 	}
 	// After any other error the swap may be half done, and the next open of the log needs the files.
-	drop = errors.Is(err, errMoved) || errors.Is(err, ErrClosed) || errors.Is(err, ErrFull)
+	drop = leftUnchanged(err)
 	return err
 }
 

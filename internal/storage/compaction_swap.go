@@ -189,7 +189,7 @@ func (o *output) close(drop bool) {
 // replace puts o in the place of the segments of group. gen is the value of Log.gen on which the compaction is based.
 // Nothing has changed after errMoved, ErrClosed or ErrFull. Any other error fails the log directory or, if files have
 // vanished, only the log. The next open then completes or rolls back the swap.
-func (o *output) replace(group []*segment, gen uint32) error {
+func (o *output) replace(group []*segment, gen uint32) (err error) {
 	l := o.l
 	// The new size is recorded outside the log's writer, so that appends do not wait for that sync too.
 	removed := -o.s.size
@@ -199,7 +199,11 @@ func (o *output) replace(group []*segment, gen uint32) error {
 	}
 	l.mu.Unlock()
 	r := &resize{shrinks: max(removed, 0)}
-	defer l.conclude(r)
+	defer func() {
+		if err == nil || leftUnchanged(err) { // otherwise the next open may complete the swap
+			l.conclude(r)
+		}
+	}()
 	if err := l.announce(r, gen); err != nil {
 		return err
 	}
@@ -225,6 +229,11 @@ func (o *output) replace(group []*segment, gen uint32) error {
 		}
 		return err
 	})
+}
+
+// leftUnchanged reports whether an error of replace has left the segments as they were.
+func leftUnchanged(err error) bool {
+	return errors.Is(err, errMoved) || errors.Is(err, ErrClosed) || errors.Is(err, ErrFull)
 }
 
 // rename changes the extension of the new segment's files with the given suffixes, for example from .cleaned to .swap.

@@ -53,16 +53,21 @@ type extent struct {
 func (e extent) exceeds(now extent) bool {
 	return e != extent{} &&
 		(e.id != now.id || e.start != now.start || e.written > now.written || e.sealed > now.sealed ||
-			e.refill > now.refill || e.bytes >= 0 && e.sizeOutdated(now))
+			e.refill > now.refill || e.bytes >= 0 && e.sizeExceeds(now))
 }
 
-// sizeOutdated reports whether the recorded size may differ from the current size of the same segments.
-func (e extent) sizeOutdated(now extent) bool {
+// sizeExceeds reports whether the recorded size may be above the current size of the same segments.
+func (e extent) sizeExceeds(now extent) bool {
 	if e.sealed == now.sealed {
-		return e.bytes != now.bytes
+		return e.bytes > now.bytes
 	}
-	// The two sizes count different segments, so only a rewrite tells that the older segments have changed.
-	return now.bytes < 0 || e.resize != now.resize
+	// The two sizes count different segments, so only a new rewrite tells that the older segments are changing.
+	return now.bytes < 0 || now.resize != nil && now.resize != e.resize
+}
+
+// outdated is like exceeds, but also reports segments that have grown. A size that is too low could hide a loss.
+func (e extent) outdated(now extent) bool {
+	return e.exceeds(now) || e != extent{} && e.sealed == now.sealed && e.bytes != now.bytes
 }
 
 // extents is a LogDir's in-memory state for .ottla_durable, the file that records the offset range
@@ -203,15 +208,18 @@ func (f *LogDir) saveExtentsLocked(closedBy string) error {
 }
 
 // lowerExtent rewrites .ottla_durable if it records offsets or bytes that the log no longer has
-// (invariant D10).
-func (l *Log) lowerExtent() error {
+// (invariant D10), or another size for the same segments.
+func (l *Log) lowerExtent() error { return l.saveExtentIf(extent.outdated) }
+
+// saveExtentIf rewrites .ottla_durable if the log's recorded and current extents meet a condition.
+func (l *Log) saveExtentIf(isDue func(recorded, now extent) bool) error {
 	f := l.logDir
 	if f == nil || f.Log(l.tp) != l {
 		return nil
 	}
 	f.writing.Lock()
 	defer f.writing.Unlock()
-	if !f.recorded[l.tp].exceeds(l.extent()) {
+	if !isDue(f.recorded[l.tp], l.extent()) {
 		return nil
 	}
 	return f.saveExtentsLocked(stillOpen)

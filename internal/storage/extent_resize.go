@@ -22,13 +22,19 @@ func (l *Log) announce(r *resize, gen uint32) error {
 	return l.lowerExtent()
 }
 
-// conclude records the exact size after a rewrite has ended or failed.
+// conclude ends a rewrite that is complete or has changed nothing.
 func (l *Log) conclude(r *resize) {
 	l.mu.Lock()
 	if l.resize == r {
 		l.resize = nil
 	}
 	l.mu.Unlock()
+	l.recordSize()
+}
+
+// recordSize records the exact size after a rewrite. The lower bound could hide a small loss until the periodic save.
+func (l *Log) recordSize() {
 	l.disk.changed.Store(true)
-	_ = l.lowerExtent() // on error, either the log directory has failed or SaveExtents retries
+	// On error, either the log directory has failed or SaveExtents retries.
+	_ = l.saveExtentIf(func(e, now extent) bool { return e.outdated(now) || e.sealed != now.sealed })
 }

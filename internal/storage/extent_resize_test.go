@@ -1,10 +1,13 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/erased"
@@ -102,5 +105,27 @@ func TestARewriteOnAFullDiskIsNoLoss(t *testing.T) {
 				t.Errorf("the intact log has lost %+v", x)
 			}
 		})
+	}
+}
+
+// The next open completes a swap whose sync has failed, so the recorded size must stay low.
+func TestAFailedSwapIsNoLoss(t *testing.T) {
+	mem := vfs.NewMem()
+	in := vfs.Inject(mem)
+	l := rewritable(t, in)
+	mem.OnOp(func(op vfs.Op) {
+		if op.Kind == vfs.OpRename && strings.Contains(op.Path, format.CleanedSuffix) {
+			mem.OnOp(nil)
+			in.Add(vfs.Rule{Kind: vfs.OpSyncDir, Path: filepath.Base(l.dir), Err: syscall.EIO})
+		}
+	})
+	before := l.extent().bytes
+	c := l.logDir.NewCleaner(CleanerConfig{})
+	d, err := c.Inspect(l, compacting(), l.EndOffset(), time.UnixMilli(100))
+	if err == nil {
+		_, err = c.Clean(t.Context(), l, compacting(), d, time.UnixMilli(100))
+	}
+	if recorded := l.logDir.recorded[l.tp].bytes; !errors.Is(err, ErrFailed) || recorded >= before {
+		t.Errorf("the recorded size is %d of %d after %v", recorded, before, err)
 	}
 }

@@ -79,7 +79,7 @@ func (r *Repair) reopen(o LogOptions, p *Patch, taken func(*Log)) error {
 func (r *Repair) cancelRetry() { r.needsRetry = false }
 
 // checkSegmentSizes reports corruption if a segment file is missing or shorter than the log knows it
-// to be. A patch discards the recorded sizes, after which recovery could not tell such a loss from a
+// to be. The recovery after a patch ignores the recorded size, and so could not tell such a loss from a
 // gap left by compaction.
 func (r *Repair) checkSegmentSizes() error {
 	l := r.log
@@ -195,8 +195,7 @@ func (r *Repair) successor(o LogOptions, p *Patch) (*Log, error) {
 	f.mu.Lock()
 	f.logs[l.tp] = n
 	f.mu.Unlock()
-	f.disk.changed.Store(true)
-	_ = n.lowerExtent() // on error, either the log directory has failed or SaveExtents retries
+	n.recordSize()
 	return n, nil
 }
 
