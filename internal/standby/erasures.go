@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/kafka/erased"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/copies"
 	"ottla.dev/ottla/internal/metadata/erasure"
@@ -52,7 +51,7 @@ type erasedCopy struct {
 
 	sourceID   model.UUID
 	isPromoted bool
-	erasures   map[erasure.ID][]erased.Range // with the source's epochs
+	erasures   map[erasure.ID]erasure.Partition // with the source's epochs
 }
 
 // followsErasures reports whether a topic is still known to be a copy of the source's topic. Without the source's topic
@@ -83,11 +82,11 @@ func erasedCopies(list erasure.List, topics []topic) (all []*erasedCopy, examine
 			c := found[p.Name()]
 			if c == nil {
 				c = &erasedCopy{partition: t.partitions[p.Index], sourceID: p.TopicID, isPromoted: t.isPromoted()}
-				c.erasures = map[erasure.ID][]erased.Range{}
+				c.erasures = map[erasure.ID]erasure.Partition{}
 				found[p.Name()] = c
 				all = append(all, c)
 			}
-			c.erasures[e.ID] = p.Ranges
+			c.erasures[e.ID] = p
 		}
 	}
 	return all, examined
@@ -329,10 +328,10 @@ func translateAll(parts []*erasedCopy, translators map[*erasedCopy]translator, l
 		erasure   erasure.ID
 		partition model.TopicIDPartition
 	}
-	have := map[key]erased.Set{}
+	have := map[key]erasure.Partition{}
 	for _, e := range local.Erasures {
 		for _, p := range e.Partitions {
-			have[key{e.ID, model.TopicIDPartition{ID: p.TopicID, Partition: p.Index}}] = p.Set()
+			have[key{e.ID, model.TopicIDPartition{ID: p.TopicID, Partition: p.Index}}] = p
 		}
 	}
 	round := erasureRound{
@@ -342,13 +341,15 @@ func translateAll(parts []*erasedCopy, translators map[*erasedCopy]translator, l
 	for _, c := range parts {
 		t, isKnown := translators[c]
 		waits := !isKnown
-		for id, ranges := range c.erasures {
-			missing := erasure.Partition{TopicID: c.id.ID, Index: c.id.Partition}
+		for id, part := range c.erasures {
+			var missing erasure.Partition
 			left := unchecked
 			if isKnown {
-				missing.Ranges, left = t.translateEach(ranges, have[key{id, c.id}])
+				missing, left = t.translatePartition(part, have[key{id, c.id}])
 			}
-			if len(missing.Ranges) > 0 {
+			if len(missing.Ranges)+len(missing.Tombstones) > 0 {
+				missing.TopicID = c.id.ID
+				missing.Index = c.id.Partition
 				round.missing[id] = append(round.missing[id], missing)
 			}
 			round.noteBacklog(id, c, left)

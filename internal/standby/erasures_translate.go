@@ -5,6 +5,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/erased"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/copies"
+	"ottla.dev/ottla/internal/metadata/erasure"
 )
 
 // This file translates a source's erased records into the offsets and epochs of a copy. It does no I/O.
@@ -47,6 +48,18 @@ func (o offsets) within(first, end model.Offset) offsets {
 }
 
 func (o offsets) isEmpty() bool { return o.first >= o.end }
+
+// translatePartition returns the records and the tombstones of a source's erasure that the copy's erasure, have, lacks.
+// The copy needs the tombstones for its receipt after a promotion.
+func (t translator) translatePartition(source, have erasure.Partition) (missing erasure.Partition, left backlog) {
+	missing.Ranges, left = t.translateEach(source.Ranges, have.Set())
+	if len(have.Ranges)+len(missing.Ranges) == 0 { // an erasure without records cannot be stored in a backup
+		return missing, left
+	}
+	tombstones, rest := t.translateEach(source.Tombstones, erased.New(have.Tombstones...))
+	missing.Tombstones = tombstones
+	return missing, max(left, rest)
+}
 
 // translateEach is like translate, for several ranges.
 func (t translator) translateEach(ranges []erased.Range, have erased.Set) (missing []erased.Range, left backlog) {

@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/erased"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/copies"
+	"ottla.dev/ottla/internal/metadata/erasure"
 )
 
 // historyOf takes pairs of a leader epoch and its first offset.
@@ -60,5 +61,24 @@ func TestErasureIsTranslatedOnlyForTheSameRecord(t *testing.T) {
 		if got, left := tr.translate(c.erased, erased.New(c.have...)); !slices.Equal(got, c.want) || left != c.left {
 			t.Errorf("%s: got %v and backlog %d, want %v and %d", what, got, left, c.want, c.left)
 		}
+	}
+}
+
+func TestTheTombstonesOfAnErasureAreTranslatedButNotErased(t *testing.T) {
+	tr := translator{
+		local: historyOf(20, 1, 0), source: historyOf(30, 5, 0), end: 20,
+		position: fetch.Position{Offset: 20, Epoch: 5},
+	}
+	source := erasure.Partition{
+		Ranges:     []erased.Range{erased.Record(5, 2)},
+		Tombstones: []erased.Range{erased.Record(5, 19), erased.Record(5, 25)},
+	}
+	got, left := tr.translatePartition(source, erasure.Partition{})
+	if !slices.Equal(got.Ranges, []erased.Range{erased.Record(1, 2)}) || left != notCopied ||
+		!slices.Equal(got.Tombstones, []erased.Range{erased.Record(1, 19)}) {
+		t.Errorf("got %+v and backlog %d", got, left)
+	}
+	if again, _ := tr.translatePartition(source, got); len(again.Ranges)+len(again.Tombstones) > 0 {
+		t.Errorf("%+v is missing again", again)
 	}
 }

@@ -44,12 +44,16 @@ func (r *run) printList(ctx context.Context) error {
 	for i, e := range all {
 		started, _ := e.ID.Time() // the controller stores only valid IDs
 		rows[i] = listedErasure{Erasure: e.ID, Time: human.Timestamp(started.UnixMilli()), Records: e.Records()}
-		for _, p := range e.Partitions {
-			rows[i].Topics = append(rows[i].Topics, p.Topic)
-		}
-		rows[i].Topics = slices.Compact(rows[i].Topics)
+		rows[i].Topics = topicsOf(e)
 	}
 	return r.Print(r.h.Out, rows)
+}
+
+func topicsOf(e erasure.Erasure) (names []string) {
+	for _, p := range e.Partitions {
+		names = append(names, p.Topic)
+	}
+	return slices.Compact(names)
 }
 
 // printedReceipt is the output of --receipt and --execute.
@@ -176,14 +180,14 @@ func (c *receiptCheck) readBrokers(ctx context.Context) (receipt erasure.Receipt
 	return receipt, all[0], nil
 }
 
-// tombstonePlaces returns the places of the erasure's tombstones. With --execute it erases the expired ones, and
-// reports whether there were any. After a failure the tombstones are pending, with the cause.
+// tombstonePlaces returns the places of the erasure's tombstones. With --execute it erases the expired and the
+// removed ones, and reports whether there were any. After a failure the tombstones are pending, with the cause.
 func (c *receiptCheck) tombstonePlaces(
 	ctx context.Context, receipt erasure.Receipt, e erasure.Erasure,
 ) (_ []erasure.Place, hasGrown bool) {
 	var err error
-	if c.tombstones == nil {
-		c.tombstones, err = c.watchTombstones(ctx, e, receipt.Topics)
+	if !c.tombstones.covers(e) {
+		c.tombstones, err = c.watchTombstones(ctx, e)
 	}
 	if err == nil {
 		err = c.tombstones.update(ctx, e)

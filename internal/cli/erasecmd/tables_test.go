@@ -64,8 +64,10 @@ func TestNoOlderValueOfATableBecomesCurrent(t *testing.T) {
 // Backups can still have the tombstone, and so the key.
 func TestAReceiptFollowsATombstoneThatCompactionHasRemoved(t *testing.T) {
 	inBubble(t, 1, nil, func(r *rig) {
-		r.c.CreateTopic("people", 1,
-			memcluster.Props{"cleanup.policy": "compact", "delete.retention.ms": "1000", "max.compaction.lag.ms": "1000"})
+		configs := compacted()
+		configs["delete.retention.ms"] = "1000"
+		configs["max.compaction.lag.ms"] = "1000"
+		r.c.CreateTopic("people", 1, configs)
 		r.write("people", 0, "ann=1", "bob=2")
 		id := r.erase("erase people --key ann", "wrote 1 tombstone")
 		r.write("people", 0, "bob=3")

@@ -93,6 +93,7 @@ func (s *search) checkEarlierErasures(ctx context.Context) error {
 type tombstoneWatch struct {
 	*run
 	id         erasure.ID
+	stored     []erasure.Partition // the erasure's partitions when the watch began
 	partitions []*partition
 	// expiry has the time at which the last tombstone of each topic may be erased.
 	expiry map[*topic]time.Time
@@ -100,20 +101,37 @@ type tombstoneWatch struct {
 	removed []erasure.Partition
 }
 
-// watchTombstones returns a watch of the erasure's partitions that may have tombstones. In a topic that is not
-// compacted, the brokers ignore CompactBelow, and it shows only that tombstones may lie before it.
-func (r *run) watchTombstones(ctx context.Context, e erasure.Erasure, names []string) (*tombstoneWatch, error) {
-	topics, err := r.describe(ctx, names)
+// tombstonesEnd returns the offset below which a partition's tombstones lie, or 0 if it has none. CompactBelow counts
+// too, because a command may be interrupted before it has stored the tombstones' positions.
+func tombstonesEnd(part erasure.Partition) int64 {
+	end := part.CompactBelow
+	for _, r := range part.Tombstones {
+		end = max(end, r.End)
+	}
+	return int64(end)
+}
+
+// covers reports whether the watch reads all tombstones of an erasure. The erasure gains partitions while its command
+// still runs, and when a topic is undeleted.
+func (w *tombstoneWatch) covers(e erasure.Erasure) bool {
+	return w != nil && slices.EqualFunc(w.stored, e.Partitions, func(a, b erasure.Partition) bool {
+		return a.TopicID == b.TopicID && a.Name() == b.Name() && slices.Equal(a.Tombstones, b.Tombstones)
+	})
+}
+
+// watchTombstones returns a watch of the erasure's partitions that may have tombstones.
+func (r *run) watchTombstones(ctx context.Context, e erasure.Erasure) (*tombstoneWatch, error) {
+	topics, err := r.describe(ctx, topicsOf(e))
 	if err == nil {
 		err = r.readPolicies(ctx, topics)
 	}
 	if err != nil {
 		return nil, err
 	}
-	w := &tombstoneWatch{run: r, id: e.ID}
+	w := &tombstoneWatch{run: r, id: e.ID, stored: e.Partitions}
 	topics = slices.DeleteFunc(topics, func(t *topic) bool {
 		return !t.compacted && !slices.ContainsFunc(e.Partitions, func(p erasure.Partition) bool {
-			return p.Topic == t.Name && p.CompactBelow > 0
+			return p.Topic == t.Name && tombstonesEnd(p) > 0
 		})
 	})
 	if len(topics) == 0 {
@@ -142,7 +160,7 @@ func (r *run) watchTombstones(ctx context.Context, e erasure.Erasure, names []st
 			return nil, err
 		}
 		if !p.topic.compacted {
-			p.end = min(p.end, int64(part.CompactBelow))
+			p.end = min(p.end, tombstonesEnd(part))
 		}
 		if start := admin.LookupOffset(starts, part.Topic, part.Index); start != nil {
 			for _, r := range part.Tombstones { // a broker's clock may be further off than clockSkew
