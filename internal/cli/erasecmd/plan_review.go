@@ -151,7 +151,7 @@ func (p *plan) refusal(s *search) error {
 			written = append(written, s.topics[i])
 		}
 		if s.export == "" {
-			errs = append(errs, s.topics[i].checkOlderValues())
+			errs = append(errs, s.topics[i].checkOlderValues(s.skipUnchecked))
 		}
 		if row.changed > 0 && s.export == "" {
 			errs = append(errs, fmt.Errorf("in %s, the newest event of %s matches only by its old row, so the row may "+

@@ -96,7 +96,9 @@ func (p *partition) watchRow(r *kgo.Record) {
 			p.rows.changed = append(p.rows.changed, positionOf(r))
 		}
 	}
-	if p.topic.reading == byPrimaryKey || p.topic.reading == inDoubt && r.Key != nil {
+	// A key has records in several partitions once partitions have been added. --key alone selects them all.
+	mayBeSplit := isRow && p.matcher.filter != nil && len(p.topic.partitions) > 1
+	if p.topic.reading == byPrimaryKey || (mayBeSplit || p.topic.reading == inDoubt) && r.Key != nil {
 		if p.rows.last == nil {
 			p.rows.last = map[string]int64{}
 		}
@@ -209,7 +211,7 @@ func (s *search) checkRowsOf(
 }
 
 // checkOlderValues returns an error if the erasure could make an older value of a row the current one.
-func (t *topic) checkOlderValues() error {
+func (t *topic) checkOlderValues(skipsUnchecked bool) error {
 	var left int64
 	for _, p := range t.partitions {
 		left += p.rows.left
@@ -222,6 +224,12 @@ func (t *topic) checkOlderValues() error {
 		return fmt.Errorf("the matching keys of %s have %s that the filter does not match, and it is not known "+
 			"whether the topic is read as a table, where such a record would become current; if it is, use --key "+
 			"alone or add --as-table %[1]s, and otherwise add --as-events %[1]s", t.Name, records)
+	case t.reading != byPrimaryKey && skipsUnchecked:
+		return nil
+	case t.reading != byPrimaryKey:
+		return fmt.Errorf("in other partitions of %s, the matching keys have %s that the filter does not match, and "+
+			"that could become current; use --key alone, or add --skip-unchecked to leave those records",
+			t.Name, human.Count(left, "record", "records"))
 	}
 	return fmt.Errorf("the matching rows of %s have %s under other keys or in other partitions, which could become "+
 		"current; select the rows by their primary key (%s) with --where, or add --as-events %s to leave those records",

@@ -79,6 +79,18 @@ func TestAReceiptFollowsATombstoneThatCompactionHasRemoved(t *testing.T) {
 	})
 }
 
+func TestAKeyInSeveralPartitionsKeepsNoOlderValue(t *testing.T) {
+	inBubble(t, 1, nil, func(r *rig) {
+		r.c.CreateTopic("people", 2, compacted())
+		r.write("people", 0, `ann={"e":"old"}`, `bob={"e":"bob"}`)
+		r.write("people", 1, `ann={"e":"new"}`, `cat={"e":"cat"}`)
+		r.expect("erase people --where value.e=new --execute", 1, "in other partitions of people", "--key")
+		r.expect("erase people --where value.e=new --skip-unchecked", 0)
+		r.erase("erase people --where value.e=cat", "erased 1 record")
+		r.erase("erase people --key ann", "erased 2 records, and wrote 2 tombstones")
+	})
+}
+
 func TestAKeyThatIsNotTheRowsKeepsOtherPeoplesRecords(t *testing.T) {
 	for _, fields := range []string{"", `,"primary_key":["id"]`} {
 		inBubble(t, 1, nil, func(r *rig) {
