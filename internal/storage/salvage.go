@@ -105,7 +105,7 @@ func salvage(l *Log, q *recoveryCheck) error {
 	}
 
 	// The segments no longer have the recorded size, which the next attempt must not take for another loss. If
-	// the node crashes before the new size is recorded, it reports the gaps of a compacted log as lost, and refetches them.
+	// the node crashes before the new size is recorded, it takes the gaps of a compacted log for lost records.
 	q.recorded.bytes = -1
 	q.recorded.syncedEpoch = model.NoEpoch
 	q.shrunk = false
