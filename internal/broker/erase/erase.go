@@ -54,6 +54,8 @@ type Service struct {
 	Audit     *slog.Logger
 	Events    *destructive.Recorder
 	Reporters []Reporter
+	// Backups is the Reporter of the backup store. It alone also gets the partitions of deleted topics.
+	Backups Reporter
 
 	mu        sync.Mutex
 	firstSeen map[erasure.ID]time.Time

@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/metadata/erasure"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/text/human"
@@ -23,17 +24,55 @@ import (
 // placesOperation takes an erasure.ReceiptRequest, and responds with the places that one broker knows.
 const placesOperation = "erasure.places"
 
-func (s *Service) find(ctx context.Context, id erasure.ID) (erasure.Erasure, error) {
+// A foundErasure has the partitions of an erasure's existing topics, and apart from them those of its deleted topics.
+type foundErasure struct {
+	erasure.Erasure
+
+	deleted []erasure.Partition
+}
+
+func (e foundErasure) whole() erasure.Erasure {
+	return erasure.Erasure{ID: e.ID, Partitions: slices.Concat(e.Partitions, e.deleted)}
+}
+
+func (s *Service) find(ctx context.Context, id erasure.ID) (e foundErasure, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	if err := s.CatchUp(ctx); err != nil {
-		return erasure.Erasure{}, timedOut(err, "the broker cannot reach the controller")
+		return e, timedOut(err, "the broker cannot reach the controller")
 	}
-	e, found := erasure.Find(s.Broker.Image(), id)
-	if !found {
-		return e, operation.Errorf(kerr.ResourceNotFound, "no existing topic has the erasure %.40q", id)
+	img := s.Broker.Image()
+	e.Erasure, _ = erasure.Find(img, id)
+	e.ID = id
+	e.deleted = erasure.OfDeletedTopics(img, id)
+	if len(e.Partitions)+len(e.deleted) == 0 {
+		return e, operation.Errorf(kerr.ResourceNotFound, "no topic has the erasure %.40q", id)
 	}
 	return e, nil
+}
+
+// maySee reports whether a caller may describe all topics of an erasure. A topic that is gone for good has no name for
+// ACLs, so it takes the right to describe the cluster.
+func maySee(caller operation.Caller, e erasure.Erasure) bool {
+	topics := slices.CompactFunc(e.Partitions, func(a, b erasure.Partition) bool { return a.TopicID == b.TopicID })
+	return !slices.ContainsFunc(topics, func(p erasure.Partition) bool {
+		if p.Topic == "" {
+			return !caller.May(acl.Describe, acl.Cluster, acl.ClusterName)
+		}
+		return !caller.May(acl.Describe, acl.Topic, p.Topic)
+	})
+}
+
+// addDeleted adds the deleted topics of an erasure to its receipt.
+func (s *Service) addDeleted(r *erasure.Receipt, deleted []erasure.Partition) {
+	for _, p := range deleted {
+		r.Deleted = append(r.Deleted, cmp.Or(p.Topic, p.TopicID.String()))
+		if entry, found := trash.Find(s.Broker.Image(), p.TopicID); found && entry.RestoredAs == "" {
+			pending := "its files stay while it can be undeleted, until " + human.Time(entry.Deadline.UnixMilli())
+			r.Places = append(r.Places, erasure.Place{Kind: erasure.DeletedTopic, Name: p.Topic, Pending: pending})
+		}
+	}
+	r.Deleted = slices.Compact(r.Deleted)
 }
 
 func (s *Service) receipt(
@@ -47,13 +86,13 @@ func (s *Service) receipt(
 		r.Topics = append(r.Topics, p.Topic)
 	}
 	r.Topics = slices.Compact(r.Topics)
-	for _, topic := range r.Topics {
-		if !caller.May(acl.Describe, acl.Topic, topic) {
-			return r, operation.Errorf(kerr.TopicAuthorizationFailed, "a receipt needs Describe on all of its topics")
-		}
+	if !maySee(caller, e.whole()) {
+		return r, operation.Errorf(kerr.TopicAuthorizationFailed,
+			"a receipt needs Describe on all of its topics, and on the cluster if one of them is gone")
 	}
 	r.ID = e.ID
-	r.Records = e.Records()
+	r.Records = e.whole().Records()
+	s.addDeleted(&r, e.deleted)
 	for _, got := range askAll[[]erasure.Place](ctx, s.Broker, placesOperation, req) {
 		unknown := erasure.Place{Kind: erasure.Disks, Name: fmt.Sprint("broker ", got.node)}
 		switch {
@@ -73,7 +112,7 @@ func (s *Service) receipt(
 
 // merge sorts places, and keeps one for each kind and name, which is pending if any of them is.
 func merge(places []erasure.Place) []erasure.Place {
-	order := []erasure.Kind{erasure.Disks, erasure.Tier, erasure.Backups, erasure.Standby}
+	order := []erasure.Kind{erasure.Disks, erasure.DeletedTopic, erasure.Tier, erasure.Backups, erasure.Standby}
 	slices.SortStableFunc(places, func(a, b erasure.Place) int {
 		return cmp.Or(cmp.Compare(slices.Index(order, a.Kind), slices.Index(order, b.Kind)),
 			cmp.Compare(a.Name, b.Name), cmp.Compare(b.Pending, a.Pending))
@@ -86,7 +125,7 @@ func (s *Service) places(ctx context.Context, _ operation.Caller, req erasure.Re
 	if err != nil {
 		return nil, err
 	}
-	pending, err := s.leftOnDisks(e)
+	pending, err := s.leftOnDisks(e.whole())
 	if err != nil {
 		return nil, err
 	}
@@ -97,9 +136,9 @@ func (s *Service) places(ctx context.Context, _ operation.Caller, req erasure.Re
 	if len(pending) > 1 {
 		disks.Pending += fmt.Sprintf(" (and %s)", human.Count(len(pending)-1, "other place", "other places"))
 	}
-	places := []erasure.Place{disks}
+	places := append([]erasure.Place{disks}, s.Backups(ctx, e.whole())...)
 	for _, report := range s.Reporters {
-		places = append(places, report(ctx, e)...)
+		places = append(places, report(ctx, e.Erasure)...)
 	}
 	return places, nil
 }

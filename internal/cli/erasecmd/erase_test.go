@@ -274,3 +274,20 @@ func TestAGroupCommitsTheEndAfterErasedRecords(t *testing.T) {
 		}
 	})
 }
+
+func TestAReceiptWaitsForATopicThatWasDeletedAfterTheErasure(t *testing.T) {
+	inBubble(t, 1, memcluster.Props{"ottla.topic.undelete.ms": "600000"}, func(r *rig) {
+		for _, name := range []string{"a", "b"} {
+			r.c.CreateTopic(name, 1, nil)
+			r.write(name, 0, "42=x", "7=y")
+		}
+		id := r.erase("erase a b --key 42")
+		for _, name := range []string{"a", "b"} {
+			_, err := r.c.Admin().DeleteTopic(r.t.Context(), name)
+			r.check(err)
+			bubble.Elapse(4 * time.Minute)
+			r.expect("erase --receipt "+id, 3, "pending\t2\t", "deleted topic\t"+name+"\tpending")
+		}
+		r.expect("erase --wait --receipt "+id, 0, "complete\t2\t", "cannot check the tables")
+	})
+}

@@ -145,6 +145,10 @@ func (c *receiptCheck) read(ctx context.Context) (printed printedReceipt, _ erro
 	}
 	derived, outside := dependents.Places(ctx, c.admin, e)
 	tables, outside := dependents.TablePlaces(ctx, c.admin, c.worker.Connect(), e, outside)
+	for _, name := range receipt.Deleted {
+		const plan = "the receipt cannot check the tables, views and sinks that have read it; erase the data there"
+		outside = append(outside, dependents.Dependent{Kind: erasure.DeletedTopic, Name: name, Plan: plan})
+	}
 	if ctx.Err() != nil {
 		return printed, ctx.Err()
 	}
@@ -174,6 +178,8 @@ func (c *receiptCheck) readBrokers(ctx context.Context) (receipt erasure.Receipt
 	switch {
 	case err != nil:
 		return receipt, e, err
+	case len(receipt.Topics) == 0: // all have been deleted
+		return receipt, erasure.Erasure{ID: c.id}, nil
 	case len(all) == 0:
 		return receipt, e, errors.New("a broker does not have the erasure yet; try again")
 	}
@@ -185,6 +191,9 @@ func (c *receiptCheck) readBrokers(ctx context.Context) (receipt erasure.Receipt
 func (c *receiptCheck) tombstonePlaces(
 	ctx context.Context, receipt erasure.Receipt, e erasure.Erasure,
 ) (_ []erasure.Place, hasGrown bool) {
+	if len(e.Partitions) == 0 {
+		return nil, false
+	}
 	var err error
 	if !c.tombstones.covers(e) {
 		c.tombstones, err = c.watchTombstones(ctx, e)

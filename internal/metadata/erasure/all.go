@@ -1,10 +1,31 @@
 package erasure
 
-import "ottla.dev/ottla/internal/metadata/image"
+import (
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/trash"
+)
 
 // All returns every erasure that the metadata has, without the names of topics. Unlike Select, it includes the topics
 // that have been deleted, because backups outlast them. The list has no erasures if its Version equals unless.
-func All(img *image.Image, unless uint64) (list List) {
+func All(img *image.Image, unless uint64) List { return all(img, "", unless) }
+
+// OfDeletedTopics returns the partitions of an erasure that Find leaves out. Their Topic is the name at the deletion,
+// or empty once the topic cannot be undeleted.
+func OfDeletedTopics(img *image.Image, id ID) (deleted []Partition) {
+	for _, e := range all(img, id, 0).Erasures {
+		for _, p := range e.Partitions {
+			if _, exists := img.TopicByID(p.TopicID); !exists && e.ID == id {
+				entry, _ := trash.Find(img, p.TopicID)
+				p.Topic = entry.Name
+				deleted = append(deleted, p)
+			}
+		}
+	}
+	return deleted
+}
+
+// all is All for one erasure, or for all if only is empty.
+func all(img *image.Image, only ID, unless uint64) (list List) {
 	var values []storedValue
 	for res, configs := range img.Configs() {
 		topicID, isErasure := TopicOfResource(res)
@@ -14,9 +35,10 @@ func All(img *image.Image, unless uint64) (list List) {
 		// assemble sorts by name, so each topic needs a distinct one.
 		t := &image.Topic{ID: topicID, Name: res.Name}
 		for key, value := range configs {
-			id, partition := parseKey(key)
-			values = append(values, storedValue{t, id, partition, value})
-			list.Version += checksum(res.Name + key)
+			if id, partition := parseKey(key); only == "" || id == only {
+				values = append(values, storedValue{t, id, partition, value})
+				list.Version += checksum(res.Name + key)
+			}
 		}
 	}
 	if list.Version == unless {

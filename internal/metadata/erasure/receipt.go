@@ -14,6 +14,9 @@ type Receipt struct {
 	Records int64    `json:"records"`
 	Topics  []string `json:"topics"`
 	Places  []Place  `json:"places"`
+	// Deleted has the erasure's topics that have been deleted since, and that Topics lacks. A topic that cannot be
+	// undeleted any more has only its ID.
+	Deleted []string `json:"deleted,omitempty"`
 }
 
 // Complete reports whether no place is pending.
@@ -30,6 +33,8 @@ const (
 	Tier    Kind = "tiered storage"
 	Backups Kind = "backups"
 	Standby Kind = "standby"
+	// DeletedTopic is a topic that can be undeleted, and whose files therefore stay as they were.
+	DeletedTopic Kind = "deleted topic"
 )
 
 // A Place is one line of a receipt.

@@ -33,6 +33,9 @@ const (
 
 	// rangesPerValue keeps a value below the 32,767 bytes that a config can have.
 	rangesPerValue = 800
+
+	// maxGoneBytes is how much of the erasures of topics that are gone for good stays in the metadata.
+	maxGoneBytes = MaxStoredBytes / 8
 )
 
 func resource(topic model.UUID) image.ConfigResource {
@@ -227,7 +230,9 @@ func Find(img *image.Image, id ID) (_ Erasure, found bool) {
 }
 
 // Obsolete returns the records that remove some erasures of topics which are gone for good, and the size of all others.
+// It returns records only if the room is needed, because a receipt lists the backups that still have such a topic.
 func Obsolete(img *image.Image) (records []record.Metadata, storedBytes int) {
+	goneBytes := 0
 	for res, configs := range img.Configs() {
 		topic, isErasure := TopicOfResource(res)
 		switch {
@@ -237,11 +242,20 @@ func Obsolete(img *image.Image) (records []record.Metadata, storedBytes int) {
 			for _, key := range keys[:min(len(keys), MaxPartitions-len(records))] {
 				records = append(records, res.Record(key, nil))
 			}
+			goneBytes += sizeOf(configs)
 		default:
-			for key, value := range configs {
-				storedBytes += len(key) + len(value)
-			}
+			storedBytes += sizeOf(configs)
 		}
 	}
+	if goneBytes <= maxGoneBytes {
+		return nil, storedBytes
+	}
 	return records, storedBytes
+}
+
+func sizeOf(configs map[string]string) (n int) {
+	for key, value := range configs {
+		n += len(key) + len(value)
+	}
+	return n
 }

@@ -88,6 +88,9 @@ func (s *Service) newSearch(e erasure.Erasure) *search {
 	for _, p := range e.Partitions {
 		overrides := img.Config(image.ConfigResource{Type: image.TopicConfig, Name: p.Topic})
 		records := sought{Set: p.Set(), compacted: s.cfg.Broker.Settings().Topic(overrides).Compact}
+		if _, exists := img.TopicByID(p.TopicID); !exists { // a deleted topic has no configs
+			records.compacted = p.CompactBelow > 0
+		}
 		found.byID[model.TopicIDPartition{ID: p.TopicID, Partition: p.Index}] = records
 		found.byName[p.Name()] = records
 	}

@@ -22,7 +22,7 @@ const (
 	Application erasure.Kind = "stream application"
 	Group       erasure.Kind = "group"
 	// DeletedTopic and Runner are places that have the data of a view after its rebuild or its DROP.
-	DeletedTopic erasure.Kind = "deleted topic"
+	DeletedTopic              = erasure.DeletedTopic
 	Runner       erasure.Kind = "SQL runner"
 	// Unknown stands for dependents that may exist, but cannot be seen.
 	Unknown erasure.Kind = "unknown"
