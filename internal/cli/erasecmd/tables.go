@@ -196,6 +196,10 @@ func (s *search) checkRowsOf(
 		mayBeEarlier := func(holder *partition) bool { return holder != p || r.Offset < p.rows.last[row] }
 		if r.Value != nil && slices.ContainsFunc(holders[row], mayBeEarlier) && !isAmong(p.matches, r) {
 			left[string(r.Key)]++
+			// The key's history leaves a newer record, but another partition's match may be newer still.
+			if p.keys.byKey[string(r.Key)] != nil && r.Offset > p.rows.last[row] {
+				p.rows.left++
+			}
 		}
 		return nil
 	})

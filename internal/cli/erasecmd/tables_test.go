@@ -87,7 +87,9 @@ func TestAKeyInSeveralPartitionsKeepsNoOlderValue(t *testing.T) {
 		r.expect("erase people --where value.e=new --execute", 1, "in other partitions of people", "--key")
 		r.expect("erase people --where value.e=new --skip-unchecked", 0)
 		r.erase("erase people --where value.e=cat", "erased 1 record")
-		r.erase("erase people --key ann", "erased 2 records, and wrote 2 tombstones")
+		r.write("people", 0, `ann={"e":"new"}`, `ann={"e":"newer"}`)
+		r.expect("erase people --where value.e=new --execute", 1, "in other partitions of people")
+		r.erase("erase people --key ann", "erased 4 records, and wrote 2 tombstones")
 	})
 }
 
