@@ -12,11 +12,10 @@ func (n *Node) serveErasures() {
 		CatchUp: n.link.WaitCaughtUp,
 		Audit:   n.auditLog(),
 		Events:  n.events,
-		Backups: n.erasedInBackups,
 	}
 	standbys := erase.Standbys{Broker: n.broker, ClusterID: n.ClusterID, CatchUp: n.link.WaitCaughtUp}
 	standbys.Register(&n.operations)
-	service.Reporters = []erase.Reporter{n.tierPlaces, standbys.Places}
+	service.Reporters = []erase.Reporter{n.tierPlaces, n.erasedInBackups, standbys.Places}
 	n.broker.HoldMirrors(n.cfg.RunsStandbys)
 	service.Register(&n.operations)
 }

@@ -27,6 +27,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/standbytest"
 	"ottla.dev/ottla/internal/test/tiertest"
@@ -256,6 +257,19 @@ func TestReceiptOfAnErasureWaitsForTheStandby(t *testing.T) {
 			equal(t, "standbys", len(standbyPlaces(t, p.A, later)), left)
 			forget.Execute = true
 		}
+	})
+}
+
+func TestReceiptWaitsForTheStandbyOfATopicThatIsDeletedAfterTheErasure(t *testing.T) {
+	withPair(t, 1, quickErasure(), func(t *testing.T, p *standbytest.Pair) {
+		copyOrders(p, nil)
+		p.B.Stop(p.B.Nodes...)
+		id := eraseValue(t, p.A, secret)
+		_, err := p.A.Admin().DeleteTopic(t.Context(), "orders")
+		must(t, err)
+		p.B.Start(p.B.Nodes...)
+		bubble.Elapse(10 * time.Minute) // for the standby's report
+		awaitPlace(t, p.A, id, "deleted or recreated here after the erasure")
 	})
 }
 

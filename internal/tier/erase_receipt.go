@@ -50,6 +50,8 @@ func (s *Service) ErasurePlaces(ctx context.Context, e erasure.Erasure) (places 
 	if _, used := s.cfg.Broker.Image().Topic(model.TierTopic); !used {
 		return nil
 	}
+	e, deleted := e.SplitByExistence(s.cfg.Broker.Image())
+	places = s.deletedPlaces(ctx, deleted)
 	states := s.askLeaders(ctx, e)
 	cache := erasure.Place{Kind: erasure.Tier, Name: fmt.Sprint("cache of broker ", s.cfg.Broker.NodeID())}
 	for _, part := range e.Partitions {
@@ -69,6 +71,25 @@ func (s *Service) ErasurePlaces(ctx context.Context, e erasure.Erasure) (places 
 		places = append(places, cache)
 	}
 	return places
+}
+
+// deletedPlaces returns a pending place while a deleted partition has a chain. The purge removes the chain after the
+// objects (collect.go).
+func (s *Service) deletedPlaces(ctx context.Context, deleted []erasure.Partition) []erasure.Place {
+	ids := make([]model.TopicIDPartition, len(deleted))
+	for i, p := range deleted {
+		ids[i] = idOf(p)
+	}
+	ctx, cancel := context.WithTimeout(ctx, erasureTimeout)
+	defer cancel()
+	chains, _ := s.cfg.Catalog.Get(ctx, ids...) // a chain that is not returned is pending
+	for _, id := range ids {
+		if c, responded := chains[id]; !responded || c.Version > 0 {
+			const pending = "their objects are deleted within about an hour, once the topics cannot be undeleted"
+			return []erasure.Place{{Kind: erasure.Tier, Name: "deleted topics", Pending: pending}}
+		}
+	}
+	return nil
 }
 
 // askLeaders returns the state of an erasure's partitions that have a replica on this broker, or have no leader.

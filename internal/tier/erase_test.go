@@ -408,3 +408,15 @@ func TestAnErasureKeepsAbortedTransactions(t *testing.T) {
 		}
 	})
 }
+
+func TestAReceiptWaitsForTheObjectsOfADeletedTopic(t *testing.T) {
+	withErasing(t, 1, nil, nil, func(e *erasing) {
+		e.upload()
+		e.Store.Inject(memstore.Rule{Op: memstore.OpDelete, Err: objstore.ErrLocked})
+		e.erase()
+		if _, err := e.Admin().DeleteTopic(e.Context(), "t"); err != nil {
+			e.T.Fatal(err)
+		}
+		e.awaitReceipt("their objects are deleted")
+	})
+}

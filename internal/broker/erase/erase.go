@@ -44,6 +44,7 @@ const (
 
 // A Reporter returns the places of an erasure for which a part of this broker is responsible, such as the remote
 // segments of the partitions that it leads. Every broker is asked, and places with the same kind and name are merged.
+// The erasure includes the partitions of deleted topics (erasure.OfDeletedTopics).
 type Reporter func(ctx context.Context, e erasure.Erasure) []erasure.Place
 
 // Service handles the operations on one broker. Its exported fields must be set before Register.
@@ -54,8 +55,6 @@ type Service struct {
 	Audit     *slog.Logger
 	Events    *destructive.Recorder
 	Reporters []Reporter
-	// Backups is the Reporter of the backup store. It alone also gets the partitions of deleted topics.
-	Backups Reporter
 
 	mu        sync.Mutex
 	firstSeen map[erasure.ID]time.Time

@@ -52,15 +52,19 @@ func (s *Service) find(ctx context.Context, id erasure.ID) (e foundErasure, _ er
 }
 
 // maySee reports whether a caller may describe all topics of an erasure. A topic that is gone for good has no name for
-// ACLs, so it takes the right to describe the cluster.
+// ACLs, so an erasure with only such topics takes the right to describe the cluster.
 func maySee(caller operation.Caller, e erasure.Erasure) bool {
-	topics := slices.CompactFunc(e.Partitions, func(a, b erasure.Partition) bool { return a.TopicID == b.TopicID })
-	return !slices.ContainsFunc(topics, func(p erasure.Partition) bool {
-		if p.Topic == "" {
-			return !caller.May(acl.Describe, acl.Cluster, acl.ClusterName)
+	var names []string
+	for _, p := range e.Partitions {
+		if p.Topic != "" {
+			names = append(names, p.Topic)
 		}
-		return !caller.May(acl.Describe, acl.Topic, p.Topic)
-	})
+	}
+	if len(names) == 0 {
+		return caller.May(acl.Describe, acl.Cluster, acl.ClusterName)
+	}
+	isHidden := func(name string) bool { return !caller.May(acl.Describe, acl.Topic, name) }
+	return !slices.ContainsFunc(slices.Compact(names), isHidden)
 }
 
 // addDeleted adds the deleted topics of an erasure to its receipt.
@@ -88,7 +92,7 @@ func (s *Service) receipt(
 	r.Topics = slices.Compact(r.Topics)
 	if !maySee(caller, e.whole()) {
 		return r, operation.Errorf(kerr.TopicAuthorizationFailed,
-			"a receipt needs Describe on all of its topics, and on the cluster if one of them is gone")
+			"a receipt needs Describe on all of its topics, or on the cluster if they are all gone")
 	}
 	r.ID = e.ID
 	r.Records = e.whole().Records()
@@ -136,9 +140,9 @@ func (s *Service) places(ctx context.Context, _ operation.Caller, req erasure.Re
 	if len(pending) > 1 {
 		disks.Pending += fmt.Sprintf(" (and %s)", human.Count(len(pending)-1, "other place", "other places"))
 	}
-	places := append([]erasure.Place{disks}, s.Backups(ctx, e.whole())...)
+	places := []erasure.Place{disks}
 	for _, report := range s.Reporters {
-		places = append(places, report(ctx, e.Erasure)...)
+		places = append(places, report(ctx, e.whole())...)
 	}
 	return places, nil
 }

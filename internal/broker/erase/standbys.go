@@ -167,6 +167,7 @@ func (s Standbys) forget(
 // which was deleted after the erasure, and for the former source of a promoted topic.
 func (s Standbys) Places(_ context.Context, e erasure.Erasure) (places []erasure.Place) {
 	img := s.Broker.Image()
+	e, _ = e.SplitByExistence(img) // leftoversAfter covers the deleted topics
 	pending := make(map[copies.Standby]string)
 	var sources []model.ClusterID // of the erasure's mirror topics
 	sums := copies.Checksums(e)

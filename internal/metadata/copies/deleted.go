@@ -52,7 +52,7 @@ func exists(img *image.Image, topic model.UUID) bool {
 // markDeletions returns the records that update note.Deleted in up to MaxEntries notes.
 func markDeletions(img *image.Image) (records []record.Metadata) {
 	latest := sync.OnceValue(func() (id erasure.ID) {
-		for _, e := range erasure.Select(img, erasure.ListRequest{}, nil).Erasures {
+		for _, e := range erasure.All(img, 0).Erasures { // with the erasures of the deleted topic itself
 			id = max(id, e.ID)
 		}
 		return id

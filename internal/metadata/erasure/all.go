@@ -12,16 +12,29 @@ func All(img *image.Image, unless uint64) List { return all(img, "", unless) }
 // OfDeletedTopics returns the partitions of an erasure that Find leaves out. Their Topic is the name at the deletion,
 // or empty once the topic cannot be undeleted.
 func OfDeletedTopics(img *image.Image, id ID) (deleted []Partition) {
-	for _, e := range all(img, id, 0).Erasures {
-		for _, p := range e.Partitions {
-			if _, exists := img.TopicByID(p.TopicID); !exists && e.ID == id {
-				entry, _ := trash.Find(img, p.TopicID)
-				p.Topic = entry.Name
-				deleted = append(deleted, p)
-			}
-		}
+	found := all(img, id, 0).Erasures
+	if id == "" || len(found) == 0 {
+		return nil
+	}
+	_, deleted = found[0].SplitByExistence(img)
+	for i, p := range deleted {
+		entry, _ := trash.Find(img, p.TopicID)
+		deleted[i].Topic = entry.Name
 	}
 	return deleted
+}
+
+// SplitByExistence returns an erasure with only its existing topics, and the partitions of the other topics.
+func (e Erasure) SplitByExistence(img *image.Image) (existing Erasure, deleted []Partition) {
+	existing.ID = e.ID
+	for _, p := range e.Partitions {
+		if _, exists := img.TopicByID(p.TopicID); exists {
+			existing.Partitions = append(existing.Partitions, p)
+		} else {
+			deleted = append(deleted, p)
+		}
+	}
+	return existing, deleted
 }
 
 // all is All for one erasure, or for all if only is empty.

@@ -279,3 +279,16 @@ func TestAReceiptWaitsForWhatCannotBeDeleted(t *testing.T) {
 		}
 	})
 }
+
+func TestAReceiptWaitsForTheBackupsOfADeletedTopic(t *testing.T) {
+	inCluster(t, 1, slowDeadline(), func(t *testing.T, c cluster) {
+		c.CreateTopic("people", 1, nil)
+		r := c.writeSecret("people")
+		last := c.backup()
+		id := c.erase(r)
+		must(c.Admin().DeleteTopic(c.Context(), "people"))
+		c.CreateTopic("people", 1, nil) // the backups of another topic with that name do not count
+		c.Produce("people", 0, 0, 3)
+		c.completeReceipt(id, last)
+	})
+}

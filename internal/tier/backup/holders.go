@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"time"
 
 	"ottla.dev/ottla/internal/kafka/erased"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -45,6 +46,7 @@ type verdictKey struct {
 	point   point.ID
 	erasure erasure.ID
 	records int64 // a large erasure arrives in parts
+	deleted int   // the partitions of deleted topics
 }
 
 func (v *verdicts) get(key verdictKey) (_ verdict, known bool) {
@@ -75,6 +77,7 @@ type search struct {
 type sought struct {
 	erased.Set
 	compacted bool
+	deleted   bool // the topic no longer exists
 }
 
 func (s *Service) newSearch(e erasure.Erasure) *search {
@@ -86,12 +89,17 @@ func (s *Service) newSearch(e erasure.Erasure) *search {
 	}
 	img := s.cfg.Broker.Image()
 	for _, p := range e.Partitions {
+		id := model.TopicIDPartition{ID: p.TopicID, Partition: p.Index}
+		// Nothing can erase the tombstones of a deleted topic any more, and its configs are gone.
+		if _, exists := img.TopicByID(p.TopicID); !exists {
+			set := erased.New(slices.Concat(p.Ranges, p.Tombstones)...)
+			found.byID[id] = sought{Set: set, compacted: p.CompactBelow > 0, deleted: true}
+			found.key.deleted++
+			continue
+		}
 		overrides := img.Config(image.ConfigResource{Type: image.TopicConfig, Name: p.Topic})
 		records := sought{Set: p.Set(), compacted: s.cfg.Broker.Settings().Topic(overrides).Compact}
-		if _, exists := img.TopicByID(p.TopicID); !exists { // a deleted topic has no configs
-			records.compacted = p.CompactBelow > 0
-		}
-		found.byID[model.TopicIDPartition{ID: p.TopicID, Partition: p.Index}] = records
+		found.byID[id] = records
 		found.byName[p.Name()] = records
 	}
 	return found
@@ -183,7 +191,7 @@ func (s *search) examine(ctx context.Context, stored *point.Point) (verdict, err
 		if unapplied.mayBeIn(p) || records.mayBeInChain(p) {
 			return holder, nil
 		}
-		if unapplied.Empty() {
+		if unapplied.Empty() && !records.deleted {
 			applied++
 		}
 		suspects = append(suspects, unapplied.remnantsIn(p)...)
@@ -192,10 +200,17 @@ func (s *search) examine(ctx context.Context, stored *point.Point) (verdict, err
 	// A remnant can stay listed after the last piece has left its object.
 	case slices.ContainsFunc(suspects, func(o point.Object) bool { return named[o] }):
 		return holder, nil
-	case applied == len(s.byID):
+	case applied == len(s.byID)-s.key.deleted && (applied > 0 || s.precedes(stored)):
 		return clean, nil
 	}
 	return unaware, nil
+}
+
+// precedes reports whether the erasure is older than a point. Only the times can tell if all its topics are deleted.
+func (s *search) precedes(stored *point.Point) bool {
+	const clockSkew = time.Hour // the erasure has the time of its client
+	started, _ := s.key.erasure.Time()
+	return stored.Time.After(started.Add(clockSkew))
 }
 
 // mayBeIn reports whether the pieces or the remote segments of a partition may have the records.
