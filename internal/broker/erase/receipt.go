@@ -24,7 +24,7 @@ import (
 // placesOperation takes an erasure.ReceiptRequest, and responds with the places that one broker knows.
 const placesOperation = "erasure.places"
 
-// A foundErasure has the partitions of an erasure's existing topics, and apart from them those of its deleted topics.
+// A foundErasure has the partitions of existing topics in Erasure, and the partitions of deleted topics in deleted.
 type foundErasure struct {
 	erasure.Erasure
 
