@@ -268,8 +268,7 @@ extraVolumeMounts: [{name: tls, mountPath: /tls}]
 `} {
 		out, err := offlineHelm(t, []string{"template", "prod", released}, values)
 		check(t, err)
-		// The chart of 1.1.0 probes with a parameter that no supported node reads.
-		before := parseChart(t, strings.ReplaceAll(out, "&exclude=writes", ""))
+		before := parseChart(t, out)
 		after := render(t, values)
 		if !reflect.DeepEqual(before.configMaps, after.configMaps) {
 			t.Errorf("the properties changed from\n%v\nto\n%v", before.configMaps, after.configMaps)

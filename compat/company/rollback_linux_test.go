@@ -17,7 +17,7 @@ import (
 
 // A cluster with a capture, a view, a queue and backups is upgraded halfway under load, rolled back, and then upgraded
 // completely. Its files stay as the latest release's `ottla init` wrote them. No record may be deleted, every pipeline
-// must keep up with each mix of releases, and the new defaults must apply in the end.
+// must keep up with each mix of releases, and Read on * must not reach secret topics.
 func TestUpgradeRollBackAndUpgrade(t *testing.T) {
 	testbed.Require(t)
 	c := &cluster{t: t, name: "prod", program: testbed.OttlaAt(t, testbed.LatestRelease())}

@@ -59,18 +59,6 @@ func (r round) fill(text string) string {
 // volatile matches the parts of an output that differ between rounds: IDs, positions, times, and the offsets in names.
 var volatile = regexp.MustCompile(`9876\d|"source": ?\{[^{}]*\}|"ts_.s": ?\d+|\+\d{10}\b|"\$oid":"\w+"`)
 
-// corrections are the wrong values of the release, each with the right value that this version may write instead. No
-// topic, key, name or format may be among them.
-var corrections = strings.NewReplacer(
-	"1.1234567890123457", longNumber,
-	`"ratio":0.1}`, `"ratio":0.10000000000000001}`,
-	`ratio=0.1}`, `ratio=0.10000000000000001}`,
-	`"price":null,"secret":"s","span":"730:30:00"`, `"price":"NaN","secret":"s","span":"1 mon"`,
-	`"price":null,"secret":"s","span":2629800000000,"tags":["a"]}`,
-	`"price":"NaN","secret":"s","span":2629800000000,"tags":["a"]}`,
-	`{"_id":#2}`, "", // a document that the source has deleted
-)
-
 func TestUpgradeKeepsConnectorsRunning(t *testing.T) {
 	testbed.Require(t)
 	release := testbed.OttlaAt(t, testbed.LatestRelease())
@@ -232,19 +220,7 @@ func (b *bed) checkOutput(c *upgradeCase, r round) error {
 	if r == beforeUpgrade {
 		c.want = added
 	}
-	if r == afterUpgrade {
-		return compareOutputs(corrected(added), corrected(c.want))
-	}
 	return compareOutputs(added, c.want)
-}
-
-func corrected(items []string) (result []string) {
-	for _, item := range items {
-		if item = corrections.Replace(item); item != "" {
-			result = append(result, item)
-		}
-	}
-	return result
 }
 
 // without removes one equal item for each of the others.
@@ -280,19 +256,13 @@ func compareOutputs(got, want []string) error {
 // checkKeptDefaults expects doctor to name each property that the upgrade has added.
 func (b *bed) checkKeptDefaults() {
 	report, _ := b.ottla("", "doctor", "--output", "json") // findings make the command fail
-	count := 0
 	for name, c := range b.connectors() {
 		for _, kept := range c.Status.Connector.Details.EarlierDefaults {
-			count++
 			setting, _, _ := strings.Cut(kept, ", so ")
 			property, value, _ := strings.Cut(setting, "=")
 			if c.Info.Config[property] != value || !strings.Contains(string(report), setting) {
 				b.Errorf("the config of %s or the report of doctor lacks %s", name, setting)
 			}
 		}
-	}
-	// Remove this check when a release changes no default.
-	if count == 0 {
-		b.Errorf("no connector keeps an earlier default; doctor reports: %.2000s", report)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 // Version is the version of this source tree. Only the commit of a release has a plain number. All other commits have
 // the number of the next release, followed by -dev. See docs/internals/releasing.md.
-const Version = "v1.2.0-dev"
+const Version = "v1.3.0-dev"
 
 const (
 	modulePath  = "ottla.dev/ottla"
