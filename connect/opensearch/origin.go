@@ -32,8 +32,6 @@ type origin struct {
 	Partitions int32  `json:"partitions,omitempty"`
 	// Named means that IDs have the topic's name in Kafka, because transforms may give other topics its new name too.
 	Named bool `json:"named,omitempty"`
-	// Accepted is kept for workers of release 1.1.0, which would otherwise replace the member.
-	Accepted int64 `json:"accepted,omitempty"`
 
 	topicID [16]byte
 }

@@ -50,7 +50,7 @@ func TestAnIndexKeepsTheGenerationOfItsTopic(t *testing.T) {
 	contains(t, s.bodies[0], `"version":7}`)
 	contains(t, s.bodies[2], `"version":1125899906842631}`)
 	contains(t, s.mapping, `"owner":"shop"`,
-		`"ottla_topic:t":{"id":"AgAAAAAAAAAAAAAAAAAAAA","generation":1,"partitions":1,"accepted":1}`)
+		`"ottla_topic:t":{"id":"AgAAAAAAAAAAAAAAAAAAAA","generation":1,"partitions":1}`)
 }
 
 func TestTopicsWithOneNewNameHaveTheirOwnIDs(t *testing.T) {

@@ -68,7 +68,7 @@ func (f *fetcher) copyArrivals(resp *kmsg.FetchResponse, ready map[model.TopicID
 	reports, err := operation.Call[[]arrivalReport](ctx, f.b.Peer(f.leader), listArrivalsOperation, queries)
 	switch {
 	case errors.Is(err, operation.ErrUnsupported):
-		reports = queries // Apache Kafka and release 1.1 have no late records
+		reports = queries // Apache Kafka has no late records
 	case err != nil:
 		// The fetcher's other partitions must not wait for a timeout with each response.
 		f.arrivalsAfter = time.Now().Add(arrivalsInterval)

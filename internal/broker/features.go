@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -56,9 +55,9 @@ func (b *Broker) resolveTxns(coordinator model.TopicPartition, req *txn.Resolve,
 	Decide(shard, err, req, coord.Client{}, done)
 }
 
-// endEpoch asks the controller to end a leader epoch, and reports whether the controller does not support that.
-func (b *Broker) endEpoch(ctx context.Context, req succession.Request) (unsupported bool) {
-	return errors.Is(b.askController(ctx, succession.RequestTag, req, &struct{}{}), ErrOldController)
+// endEpoch asks the controller to end a leader epoch. The caller asks again until the metadata has a later epoch.
+func (b *Broker) endEpoch(ctx context.Context, req succession.Request) {
+	_ = b.askController(ctx, succession.RequestTag, req, &struct{}{})
 }
 
 // cluster implements replica.Cluster and repair.Peers.

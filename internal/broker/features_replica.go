@@ -89,15 +89,6 @@ func (p asReplica) Judge(role *replica.Role, tail replication.Tail, ready bool) 
 	return verdict, nil
 }
 
-func (p asReplica) StayLeader(epoch model.Epoch) {
-	p.mu.Lock()
-	if p.lead == nil || p.Role().Epoch != epoch {
-		p.mu.Unlock()
-		return
-	}
-	p.wakeAndUnlock(p.lead.Resume())
-}
-
 func (p asReplica) TombstonesKept() bool { return p.broker().tombstonesKeptFor(p.Partition) }
 func (p asReplica) LowerHigh()           { p.lowerHigh() }
 

@@ -119,8 +119,8 @@ func startsTooLate(p *Partition, leaderStart model.Offset) bool {
 	return 0 <= leaderStart && leaderStart < p.Log().StartOffset() && !p.Tiered() && !contains(p.Role().ISR, p.self)
 }
 
-// mustStartEarlier is the leader's view of startsTooLate, which keeps such a follower out of the ISR. Apache Kafka and
-// release 1.1 would not restart their logs.
+// mustStartEarlier is the leader's view of startsTooLate, which keeps such a follower out of the ISR. Apache Kafka
+// would not restart its log.
 func (p *Partition) mustStartEarlier(r *Read) bool {
 	return r.Start == r.Offset && r.Start > p.Log().StartOffset() && !p.Tiered() && defaults.Adopted(p.isrs.b.Image())
 }

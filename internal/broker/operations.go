@@ -56,7 +56,7 @@ func (p peer) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, err
 }
 
 // ErrOldController means that the active controller does not support one of Ottla's own requests.
-var ErrOldController = errors.New("the active controller runs Apache Kafka or Ottla 1.1")
+var ErrOldController = errors.New("the active controller runs Apache Kafka")
 
 // askController sends a request as JSON in a tagged field of AssignReplicasToDirs, and decodes the response from the
 // same field.

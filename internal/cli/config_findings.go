@@ -20,7 +20,7 @@ func withConfigHint(err error, changes []kadm.AlterConfig) error {
 		case reason == admin.NotANumber && strings.Contains(text, " "+change.Name+": "):
 			return fmt.Errorf("%w%s", err, config.UnitHint(change.Name))
 		case reason == admin.UnknownConfig && isOfGroup && strings.Contains(text, ": "+change.Name):
-			return fmt.Errorf("%w; a node runs Apache Kafka or Ottla 1.1, so upgrade all nodes first", err)
+			return fmt.Errorf("%w; a node runs Apache Kafka, so migrate all nodes first", err)
 		}
 	}
 	return err

@@ -112,9 +112,6 @@ func (n *Node) ownFeatures() []image.FeatureRange {
 		{Name: mirror.Feature, Max: 1},
 		{Name: controller.LeaseFeature, Max: 1},
 	}
-	for _, name := range feature.CheckedByPreviousRelease() {
-		own = append(own, image.FeatureRange{Name: name, Max: 1})
-	}
 	if n.cfg.Settings.Bool(config.RemoteLogStorageSystemEnable) {
 		own = append(own, image.FeatureRange{Name: feature.Tiering, Max: 1})
 	}

@@ -77,8 +77,8 @@ func (s *state) tombstones(versions []*version) []*kgo.Record {
 	return append(records, s.eraseAll(s.keysWhere(func(key recordKey) bool { return key.Subject == subject }))...)
 }
 
-// leftoverDeletions returns tombstones for the deletion records of subjects that have no version in the topic. Release
-// 1.1.0 and other registries leave such a record behind when they delete a subject permanently.
+// leftoverDeletions returns tombstones for the deletion records of subjects that have no version in the topic. Earlier
+// releases and other registries leave such a record behind when they delete a subject permanently.
 func (s *state) leftoverDeletions() []*kgo.Record {
 	hasVersions := map[string]bool{"": true} // a record without a subject concerns all of them
 	for _, key := range s.keysWhere(func(key recordKey) bool { return key.Type == "SCHEMA" }) {

@@ -44,7 +44,6 @@ func TestOnlyANewPlanNotesABrokenRecordWithoutAKey(t *testing.T) {
 	must(t, err)
 	v, err := planView(t, data, []sql.Table{table}, "CREATE MATERIALIZED VIEW v AS SELECT sum(n) AS n FROM t")
 	must(t, err)
-	// A runner of release 1.1.0 ignores the field only outside the steps.
 	const field = `"needs_keys":true,`
 	if !strings.HasSuffix(string(v.Plan), field+`"raises":true}`) {
 		t.Errorf("the plan is %s", v.Plan)

@@ -93,8 +93,7 @@ type storedPlan struct {
 	Steps   []map[string]json.RawMessage `json:"steps"`
 	Output  Table                        `json:"output"`
 	Key     []string                     `json:"key,omitempty"`
-	// NeedsKeys means that, with Raises, a table's broken record without a readable key is an error. It is no field of
-	// the scan, so that a runner of release 1.1.0 ignores it, and can run the plan.
+	// NeedsKeys means that, with Raises, a table's broken record without a readable key is an error.
 	NeedsKeys bool `json:"needs_keys,omitempty"`
 	// Raises means that a view has failed while a row raises an error, and that an INSERT stops at such a row.
 	Raises bool `json:"raises,omitempty"`

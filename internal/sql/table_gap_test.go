@@ -262,8 +262,13 @@ func textOfGap(gap error) string {
 	if gap == nil {
 		return ""
 	}
-	if quotes := errcode.OfRelease110(gap.Error()); quotes != "" && errcode.Of(gap) != quotes {
-		return "the gap lacks the code " + string(quotes)
+	for words, code := range map[string]errcode.Code{
+		sql.FailingRowCause: errcode.FailingRow, " rows have the key (": errcode.DuplicateKey,
+		", row (": errcode.UnknownValue,
+	} {
+		if strings.Contains(gap.Error(), words) && errcode.Of(gap) != code {
+			return "the gap lacks the code " + string(code)
+		}
 	}
 	return gap.Error()
 }

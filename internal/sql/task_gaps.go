@@ -25,8 +25,8 @@ type taskGaps struct {
 	drops Drops
 }
 
-// dropsMark separates the last error from the drops in the saved form. Release 1.1.0 would take anything at the end of
-// that form for a loss of records, but ignores the last error while no row has an error.
+// dropsMark separates the last error from the drops in the saved form. The drops cannot be a part of their own at the
+// end of that form, because the description of a log truncation has no length.
 const dropsMark = "\x00"
 
 // failingRows are the errors that the current rows of a task or a live query have raised.

@@ -47,11 +47,8 @@ func (s *Service) handleOperations() {
 	copier.ServeDigests(table, s.broker)
 	handle(s, standbyop.Describe, acl.Describe, s.describe)
 	handle(s, standbyop.Create, acl.Alter, s.create)
-	handle(s, standbyop.CreateWithoutRegistry, acl.Alter, s.create)
 	handle(s, standbyop.Login, acl.Alter, s.login)
 	handle(s, standbyop.Promote, acl.Alter, s.promote)
-	handle(s, standbyop.Rehearse, acl.Alter, s.promote)
-	handle(s, standbyop.FailoverSaving, acl.Alter, s.promote)
 	handle(s, standbyop.DiscardFailover, acl.Alter, s.discard)
 	handle(s, standbyop.DescribeOwnership, acl.Alter, s.ownership)
 	handle(s, standbyop.ApplyErasures, acl.Alter, s.applyErasures)
@@ -70,8 +67,7 @@ func handle[Request, Response any](
 	if name == standbyop.Describe {
 		timeout = describeTimeout
 	}
-	creates := name == standbyop.Create || name == standbyop.CreateWithoutRegistry
-	readsSource := creates || name == standbyop.Login || name == standbyop.Resync
+	readsSource := name == standbyop.Create || name == standbyop.Login || name == standbyop.Resync
 	forward.Handle(route, name, right, target, func(ctx context.Context, req Request) (resp Response, err error) {
 		if !s.begin() {
 			return resp, s.stopping()

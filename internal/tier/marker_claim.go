@@ -57,7 +57,7 @@ func (m *Marker) claim(ctx context.Context, why purpose) error {
 			return err
 		}
 	}
-	// A controller of release 1.1 cannot record a marker, and a rehearsal leaves no trace in the store.
+	// A controller of Apache Kafka cannot record a marker, and a rehearsal leaves no trace in the store.
 	if img := m.cfg.Broker.Image(); !defaults.Adopted(img) || clusterhistory.IsRehearsal(img) {
 		return nil
 	}
@@ -86,9 +86,6 @@ func (m *Marker) record(ctx context.Context, old storemark.Mark, id string) erro
 	limited, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
 	err := m.cfg.Change(limited, storemark.Change{From: old, To: storemark.Mark{ID: id, Place: m.place}})
-	if err == nil && m.mark().ID == "" {
-		err = errors.New("the active controller runs Ottla 1.1; upgrade it")
-	}
 	if err != nil {
 		return fmt.Errorf("cannot record the marker of the object store: %w", err)
 	}

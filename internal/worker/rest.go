@@ -39,7 +39,7 @@ const (
 type restError struct {
 	Status  int    `json:"error_code"`
 	Message string `json:"message"`
-	// Code is "" if the message is from the Java cluster, or from a task of release 1.1.0. The client then reads it.
+	// Code is "" if the message is from the Java cluster. The client then reads it.
 	Code errcode.Code `json:"-"`
 }
 

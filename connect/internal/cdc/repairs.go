@@ -35,7 +35,7 @@ func repairProperties() connect.ConfigDef {
 			Name:   repair.ModeProperty,
 			Values: []string{"auto", "manual"},
 			Doc: "Whether the task reads a table again by itself if its topic may differ from it, or only warns until " +
-				"you run `ottla connect snapshot`. The default is `auto`, unless Ottla 1.1.0 or earlier has continued " +
+				"you run `ottla connect snapshot`. The default is `auto`, unless an earlier release has continued " +
 				"the connector from an offset without repairs, such as Debezium's.",
 		},
 		{

@@ -254,7 +254,7 @@ func (c call) validateBroker(name string, next map[string]string, set []string) 
 		!c.mayCluster(acl.AlterConfigs) {
 		return denied(acl.Cluster)
 	}
-	// The active controller may be of release 1.1, which would store any text as a topic policy.
+	// During a migration the active controller is Apache Kafka's, which would store any text as a topic policy.
 	if name == "" && slices.ContainsFunc(set, topicpolicy.IsKey) {
 		if !c.mayCluster(acl.AlterConfigs) {
 			return denied(acl.Cluster)

@@ -107,7 +107,7 @@ func (c call) checkChange(r configResource, change configChange) error {
 	stored := c.image().Config(image.ConfigResource{Type: image.GroupConfig, Name: r.name})
 	sources := change[config.DeadLetterSourcesKey]
 	if sources != trimConfig(stored[config.DeadLetterSourcesKey]) && sources != "" && !defaults.Adopted(c.image()) {
-		return reject(kerr.InvalidConfig, "%s cannot be set while a node runs Apache Kafka or Ottla 1.1, "+
+		return reject(kerr.InvalidConfig, "%s cannot be set while a node runs Apache Kafka, "+
 			"which would copy the records of all topics", config.DeadLetterSourcesKey)
 	}
 	topic := change[config.DeadLetterTopicKey]

@@ -59,8 +59,6 @@ type Replica interface {
 	// Judge returns a leader's verdict on a follower's tail. If the leader must resign and the follower is ready, it
 	// also stops the high watermark for the rest of the epoch, and acknowledges no write in between.
 	Judge(role *replica.Role, tail replication.Tail, ready bool) (replication.Verdict, error)
-	// StayLeader lets the high watermark move again after Judge has stopped it.
-	StayLeader(epoch model.Epoch)
 }
 
 // Guard keeps this node's followers from truncating committed records.
@@ -196,7 +194,7 @@ func SetAsideIfRoom(log *storage.Log, from, end model.Offset, why string) error 
 // LossAccepted reports whether an unclean election, an accepted loss or a rewind has given up the records that the
 // leader lacks, up to and including a leader epoch.
 func (g *Guard) LossAccepted(p Replica, img *image.Image, last model.Epoch) bool {
-	// Apache Kafka's controllers and those of release 1.1 store no orders, so any election may have been unclean.
+	// Apache Kafka's controllers store no orders, so any election may have been unclean.
 	if !defaults.Adopted(img) {
 		return true
 	}

@@ -99,7 +99,7 @@ func (rs *Resigner) compare(at leadership, others []model.NodeID) error {
 
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if best != nil && !rs.staying[at] {
+	if best != nil {
 		rs.resignLocked(at, *best)
 	}
 	if rs.ending[at] {

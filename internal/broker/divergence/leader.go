@@ -54,8 +54,8 @@ type Config struct {
 	Hosted   func(model.TopicIDPartition) (Replica, bool)
 	// Eligible reports whether the controller would let a broker join an ISR.
 	Eligible func(id model.NodeID, epoch model.BrokerEpoch) bool
-	// EndEpoch sends a request to the controller, and reports whether the controller does not support it.
-	EndEpoch func(ctx context.Context, req succession.Request) (unsupported bool)
+	// EndEpoch sends a request to the controller. The result shows in the metadata.
+	EndEpoch func(ctx context.Context, req succession.Request)
 }
 
 // Resigner ends the leader epochs in which this node should not lead.
@@ -67,13 +67,11 @@ type Resigner struct {
 
 	mu     sync.Mutex
 	ending map[leadership]bool // the requests in progress
-	// staying holds the epochs that the controller could not end, because it was rolled back to release 1.1.
-	staying map[leadership]bool
 }
 
 // NewResigner returns a broker's Resigner.
 func NewResigner(env replica.Env, cfg Config) *Resigner {
-	return &Resigner{Env: env, Config: cfg, ending: make(map[leadership]bool), staying: make(map[leadership]bool)}
+	return &Resigner{Env: env, Config: cfg, ending: make(map[leadership]bool)}
 }
 
 // Serve adds the operation with which followers show their tails.
@@ -109,7 +107,6 @@ func (rs *Resigner) serveTail(_ context.Context, _ operation.Caller, req tailReq
 	if rs.ending[at] {
 		return resp, nil
 	}
-	req.Tail.CannotLead = req.Tail.CannotLead || rs.staying[at]
 	// The follower asks again once it is unfenced and has the leader's log start offset.
 	ready := rs.Eligible(req.Replica, req.Broker) && !role.Offline(req.Replica) &&
 		(req.Start >= resp.Start || resp.Start > req.Tail.From)
@@ -167,32 +164,21 @@ func (rs *Resigner) endLocked(at leadership, req succession.Request) {
 	req.Epoch = at.epoch
 	rs.ending[at] = true
 	rs.Tasks.Go(func() {
-		stays := rs.repeat(at, req)
+		rs.repeat(at, req)
 		rs.mu.Lock()
 		delete(rs.ending, at)
-		if stays {
-			rs.staying[at] = true
-		}
 		rs.mu.Unlock()
-		if stays {
-			at.p.StayLeader(at.epoch)
-		}
 	})
 }
 
-// repeat sends a request until the replica has a role of a later epoch. It reports whether the replica must go on
-// leading instead of a successor, because the controller does not support the request.
-func (rs *Resigner) repeat(at leadership, req succession.Request) (stays bool) {
+// repeat sends a request until the replica has a role of a later epoch.
+func (rs *Resigner) repeat(at leadership, req succession.Request) {
 	for range retry.Doubling(replica.MinBackoff, replica.MaxBackoff).Loop(rs.Ctx) {
 		if role := at.p.Role(); role.Dead != nil || role.Epoch > at.epoch {
 			break
 		}
 		ctx, cancel := context.WithTimeout(rs.Ctx, resignTimeout)
-		unsupported := rs.EndEpoch(ctx, req)
+		rs.EndEpoch(ctx, req)
 		cancel()
-		if unsupported && req.Successor != model.NoNode {
-			return true
-		}
 	}
-	return false
 }

@@ -28,7 +28,7 @@ func started(positions []Position) (list []model.TopicPartition) {
 func (s *Service) countOutcomes(
 	ctx context.Context, id string, positions []Position, logStarts map[model.TopicPartition]model.Offset,
 ) {
-	// Leaders and share coordinators of Apache Kafka and release 1.1 keep no totals.
+	// Leaders and share coordinators of Apache Kafka keep no totals.
 	counted := defaults.Adopted(s.cfg.Broker.Image())
 	var behind []*Position
 	var list []model.TopicPartition

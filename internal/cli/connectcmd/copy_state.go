@@ -184,12 +184,7 @@ func follows(status worker.Status) bool {
 		return false
 	}
 	details := status.Tasks[0].Details
-	return details.Finished || details.Streaming || isStreamingInRelease110(details)
-}
-
-// isStreamingInRelease110 is Details.Streaming for a worker of Ottla 1.1.0, which sends only the activity.
-func isStreamingInRelease110(d connectstatus.Details) bool {
-	return strings.HasPrefix(d.Activity, "streaming")
+	return details.Finished || details.Streaming
 }
 
 // summarize returns a line such as "10 tables: 7 current, 3 behind; public.orders is about 85% written".

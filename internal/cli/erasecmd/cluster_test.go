@@ -50,11 +50,11 @@ func TestABrokerWithoutErasuresCanOnlyExport(t *testing.T) {
 	inBubble(t, 1, nil, func(r *rig) {
 		r.c.CreateTopic("people", 1, compacted())
 		r.write("people", 0, "42=a")
-		r.hookWrites(func(conn net.Conn, b []byte) (int, error) { // release 1.1 knows neither name
+		r.hookWrites(func(conn net.Conn, b []byte) (int, error) { // Apache Kafka knows neither name
 			return conn.Write(bytes.ReplaceAll(b, []byte(`"erasure.`), []byte(`"unknown.`)))
 		})
-		r.expect("erase people --key 42 --execute", 1, "needs a release of Ottla after 1.1", "--export works")
-		r.expect("erase --list", 1, "needs a release of Ottla after 1.1")
+		r.expect("erase people --key 42 --execute", 1, "needs Ottla on every node", "--export works")
+		r.expect("erase --list", 1, "needs Ottla on every node")
 		r.expect("erase people --key 42 --export "+filepath.Join(t.TempDir(), "out"), 0, "exported 1 record")
 		r.has("people", "0:0:42")
 	})

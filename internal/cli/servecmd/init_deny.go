@@ -181,9 +181,11 @@ func (c *initCommand) checkStopped(s *admin.Cluster) error {
 	return nil
 }
 
-// awaitDenials waits until each live broker has the last of the entries. A broker of release 1.1 stores a config that
-// it does not know, ignores it, and reports it as sensitive.
+// awaitDenials waits until each live broker has the last of the entries.
 func awaitDenials(ctx context.Context, a *admin.Client, s *admin.Cluster, entries []string) error {
+	hasLast := func(e admin.ConfigEntry) bool {
+		return e.Name == deniedKey && e.Value != nil && strings.Contains(*e.Value, entries[len(entries)-1])
+	}
 	for _, b := range s.Brokers {
 		if b.State != "live" {
 			continue
@@ -194,11 +196,7 @@ func awaitDenials(ctx context.Context, a *admin.Client, s *admin.Cluster, entrie
 			if err != nil {
 				return fmt.Errorf("node %d has not confirmed the denial (%w)", b.ID, err)
 			}
-			at := slices.IndexFunc(configs.Entries, func(e admin.ConfigEntry) bool { return e.Name == deniedKey })
-			if at >= 0 && configs.Entries[at].Value == nil {
-				return fmt.Errorf("node %d must be upgraded first", b.ID)
-			}
-			if at >= 0 && strings.Contains(*configs.Entries[at].Value, entries[len(entries)-1]) {
+			if slices.ContainsFunc(configs.Entries, hasLast) {
 				break
 			}
 		}

@@ -220,19 +220,6 @@ func lossWarning(d worker.Details) string {
 			return iceberg.TableWarning(f)
 		}
 	}
-	if len(d.Findings) > 0 {
-		return ""
-	}
-	return lossWarningOfRelease110(d.Warnings)
-}
-
-// lossWarningOfRelease110 is lossWarning for a worker of Ottla 1.1.0, which sends only the texts.
-func lossWarningOfRelease110(warnings []string) string {
-	for _, warning := range warnings {
-		if strings.Contains(warning, "may differ from its topic") || strings.Contains(warning, "was rolled back") {
-			return warning
-		}
-	}
 	return ""
 }
 

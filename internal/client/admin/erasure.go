@@ -22,7 +22,7 @@ const (
 )
 
 // ErrCannotErase means that a broker does not have the operations of package erasure.
-var ErrCannotErase = errors.New("erasing records needs a release of Ottla after 1.1 on every node")
+var ErrCannotErase = errors.New("erasing records needs Ottla on every node")
 
 // CheckErasing returns ErrCannotErase if a running broker cannot erase records. The controller also checks the nodes
 // that are down, so Erase can still be refused.
@@ -30,7 +30,7 @@ func (c *Client) CheckErasing(ctx context.Context) error {
 	// No erasure has this ID, so the responses are empty.
 	_, missing, err := askLive[erasure.List](ctx, c, erasure.ListOperation, erasure.ListRequest{ID: "none"})
 	if len(missing.Unsupported) > 0 {
-		return fmt.Errorf("%w; these brokers run Apache Kafka or an older release: %s",
+		return fmt.Errorf("%w; these brokers run Apache Kafka: %s",
 			ErrCannotErase, human.IDs(missing.Unsupported))
 	}
 	return err

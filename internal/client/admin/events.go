@@ -78,7 +78,7 @@ func (c *Client) eventsOf(ctx context.Context, s *Cluster, n NodeState) (_ []des
 	case !n.controller:
 		return read(c.cl.Broker(int(n.ID)))
 	}
-	// Try each broker, because a broker of Apache Kafka or release 1.1 cannot pass the request on.
+	// Try each broker, because a broker of Apache Kafka cannot pass the request on.
 	err = errors.New("no live broker can pass the request on")
 	for _, via := range s.Nodes {
 		if via.controller || via.Fenced || via.Silent() {

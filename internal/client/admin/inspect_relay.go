@@ -11,8 +11,8 @@ import (
 )
 
 // relayReports asks a broker that works for the reports of the live brokers that have not responded, for example
-// because their listener is at its connection limit. Those brokers remain Silent. A source of release 1.1 or of Apache
-// Kafka returns no reports.
+// because their listener is at its connection limit. Those brokers remain Silent. A source of Apache Kafka returns no
+// reports.
 func (c *Client) relayReports(ctx context.Context, source kmsg.Requestor, nodes []NodeState) {
 	isWanted := func(n NodeState) bool { return n.Silent() && !n.Fenced && n.Misrouted() == nil }
 	var ids []int32

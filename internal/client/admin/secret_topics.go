@@ -12,7 +12,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/secrettopic"
 )
 
-// ReadSecretTopics returns the marks of secret topics. Apache Kafka and release 1.1 have none.
+// ReadSecretTopics returns the marks of secret topics. Apache Kafka has none.
 func ReadSecretTopics(ctx context.Context, cl *kgo.Client) (secrettopic.Marks, error) {
 	marks, err := operation.Call[secrettopic.Marks](ctx, AnyBroker(cl), secrettopic.ListOperation, struct{}{})
 	if err != nil && !lacksOperation(err) {

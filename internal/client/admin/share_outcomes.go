@@ -11,7 +11,7 @@ import (
 )
 
 // TopicOutcomes counts how a share group's jobs in one topic have ended, since its offsets were last reset. The counts
-// are all nil if they are unknown: while a partition has no leader, or a node runs Apache Kafka or release 1.1.
+// are all nil if they are unknown: while a partition has no leader, or a node runs Apache Kafka.
 type TopicOutcomes struct {
 	Topic     string `json:"topic"`
 	Accepted  *int64 `json:"accepted,omitempty"`

@@ -39,7 +39,7 @@ func (c *Client) ReadShareWaitsOf(ctx context.Context, groups []string) map[stri
 			for i, resp := range responses {
 				others[i] = resp.Others[group]
 			}
-			if slices.Contains(others, nil) { // a broker of release 1.1 has responded only for the first group
+			if slices.Contains(others, nil) { // a broker leaves out a group that the user may not describe
 				all[group] = c.ReadShareWaits(ctx, group)
 			} else {
 				all[group] = sumWaits(others, missing)

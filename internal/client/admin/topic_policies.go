@@ -15,7 +15,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/topicpolicy"
 )
 
-// TopicPolicyReport returns what breaks the cluster's rules for topics. Apache Kafka and release 1.1 have no rules.
+// TopicPolicyReport returns what breaks the cluster's rules for topics. Apache Kafka has no rules.
 func (c *Client) TopicPolicyReport(ctx context.Context) (topicpolicy.Report, error) {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()

@@ -90,7 +90,7 @@ type Details struct {
 	Unit     string             `json:"unit,omitempty"`
 	Gauges   map[string]float64 `json:"gauges,omitempty"`
 	Warnings []string           `json:"warnings,omitempty"`
-	// Findings has the Iceberg sink's warnings about its tables once more, as data. Workers of 1.1.0 send none.
+	// Findings has the Iceberg sink's warnings about its tables once more, as data.
 	Findings []finding.Finding `json:"findings,omitempty"`
 
 	// EarlierDefaults describes the properties that keep a former default. It is not stored.

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,8 +16,7 @@ func mixedReleases(s *admin.Cluster) []finding.Finding {
 	nodes := make(map[string][]int32) // by release
 	for _, n := range s.Nodes {
 		if n.Report != nil {
-			release := cmp.Or(n.Report.Release, "v1.1")
-			nodes[release] = append(nodes[release], n.ID)
+			nodes[n.Report.Release] = append(nodes[n.Report.Release], n.ID)
 		}
 	}
 	if len(nodes) < 2 {

@@ -52,7 +52,7 @@ func (p Property) Code(i int) errcode.Code {
 	if i < len(p.Value.Codes) {
 		return p.Value.Codes[i]
 	}
-	return errcode.OfRelease110(p.Value.Errors[i])
+	return ""
 }
 
 // CapturedTable is a table that a config of change capture selects. The schemas have the form of JsonConverter.

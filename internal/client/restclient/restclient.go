@@ -152,7 +152,7 @@ func (e *Error) Error() string {
 
 // Is reports whether target is the errcode.Code of the response.
 func (e *Error) Is(target error) bool {
-	return target == cmp.Or(e.Code, errcode.OfRelease110(e.Message), codeOfKafkaConnect(e.Status, e.Message))
+	return target == cmp.Or(e.Code, codeOfKafkaConnect(e.Status, e.Message))
 }
 
 // Reword returns an error that wraps e, with another text.

@@ -17,7 +17,7 @@ import (
 // Kafka's tools delete only a user's credentials. This file keeps a new user from inheriting the rights that remain.
 
 // Leftovers returns, by name, the allow ACLs and memberships of deleted users that nobody has added again since. Apache
-// Kafka and release 1.1 do not record deletions, and so have none.
+// Kafka does not record deletions, and so has none.
 func Leftovers(ctx context.Context, a *admin.Client, users ...string) (map[string][]acl.Binding, error) {
 	if len(users) == 0 {
 		return nil, nil

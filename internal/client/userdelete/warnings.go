@@ -27,7 +27,7 @@ func (f *Facts) Warnings() []string {
 	w = append(w, SessionWarnings(f.User, f.Sessions)...)
 	w.addIf(len(f.owned) > 0, "%q owns %s; each stops until another user takes it over, as its status explains",
 		f.User, list(f.owned))
-	w.addIf(f.tokens > 0, "%q owns %s, which Ottla 1.1 and later end with the user",
+	w.addIf(f.tokens > 0, "%q owns %s, which Ottla ends with the user",
 		f.User, human.Count(f.tokens, "delegation token", "delegation tokens"))
 	w.addIf(f.requested > 0,
 		"%q has created %s for other users, which the deletion leaves valid; see `ottla token list`",

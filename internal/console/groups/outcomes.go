@@ -7,7 +7,7 @@ import (
 
 // outcomesCard shows how the jobs of a share group have ended. Other groups have no such card.
 func outcomesCard(g *admin.Group) ui.Node {
-	const unknown = "The count is unknown while a partition has no leader, or a node runs Apache Kafka or Ottla 1.1"
+	const unknown = "The count is unknown while a partition has no leader, or a node runs Apache Kafka"
 	var rows [][]ui.Node
 	for _, o := range g.Outcomes {
 		rows = append(rows, []ui.Node{

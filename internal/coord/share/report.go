@@ -9,8 +9,8 @@ import (
 )
 
 // A client gets a group's Outcomes with DescribeShareGroupOffsets. It adds feature.ShareOutcomesTag to the group in the
-// request, and each partition of the response then has the same tag if its totals are known. Apache Kafka and release
-// 1.1 ignore the tag, so a client does not take their silence for totals of 0.
+// request, and each partition of the response then has the same tag if its totals are known. Apache Kafka ignores the
+// tag, so a client does not take its silence for totals of 0.
 
 // outcomesWanted is the value of the tag in a request.
 const outcomesWanted = "outcomes"

@@ -15,7 +15,7 @@ import (
 // make a retry unrecognizable, because no record has the epoch before it.
 
 // staleMark is stored as the previous producer ID of a stale transactional ID, so that the state outlasts compaction.
-// Apache Kafka and release 1.1 only compare that field with the producer IDs in requests.
+// Apache Kafka only compares that field with the producer IDs in requests.
 const staleMark = -2
 
 // SetLoss tells the state machine that records may have been lost at or before offset end. It must be called before

@@ -38,8 +38,6 @@ type subscription struct {
 	// Local lists the tasks with state on the instance. The higher the sum of a task's changelog offsets, the less
 	// remains to restore.
 	Local []localTask `json:"local,omitempty"`
-	// Orders is always set. A leader of release 1.1 turns the ordering of repartition topics off without it.
-	Orders bool `json:"orders,omitempty"`
 }
 
 type subInfo struct {
@@ -64,8 +62,6 @@ type localTask struct {
 type assignment struct {
 	Version int           `json:"version"`
 	Workers []workerTasks `json:"workers"`
-	// Ordered is always set. A worker of release 1.1 does not order repartition topics without it.
-	Ordered bool `json:"ordered,omitempty"`
 }
 
 // workerTasks is one worker's part of an assignment.
@@ -121,7 +117,7 @@ func balance(leader *subscription, subscriptions []subscription) assignment {
 	b.followState()
 	b.spread()
 	b.addStandbys(leader.Standbys)
-	a := assignment{Version: protocolVersion, Ordered: true}
+	a := assignment{Version: protocolVersion}
 	for _, w := range b.workers {
 		a.Workers = append(a.Workers, w.workerTasks)
 	}

@@ -100,15 +100,14 @@ func TestGroupMetadataVersion1(t *testing.T) {
 			[]subInfo{{"in", map[string]int32{"in": 3}, true}},
 			4, one, two,
 			[]localTask{{one[0], 9}},
-			false,
 		},
 		`{"version":1,"workers":[{"name":"n","instance":"i","nonce":"x","address":"a",` + tasks + `}]}`: assignment{
-			protocolVersion, []workerTasks{{"n", "i", "x", "a", one, two}}, false,
+			protocolVersion, []workerTasks{{"n", "i", "x", "a", one, two}},
 		},
-		`{"version":1,"name":"","instance":"","nonce":"","subs":null,"generation":0,"orders":true}`: subscription{
-			Version: protocolVersion, Orders: true,
+		`{"version":1,"name":"","instance":"","nonce":"","subs":null,"generation":0}`: subscription{
+			Version: protocolVersion,
 		},
-		`{"version":1,"workers":null,"ordered":true}`: assignment{Version: protocolVersion, Ordered: true},
+		`{"version":1,"workers":null}`: assignment{Version: protocolVersion},
 	} {
 		if got, err := json.Marshal(value); string(got) != fixture {
 			t.Errorf("got %s, %v, want %s", got, err, fixture)

@@ -414,7 +414,6 @@ func (w *worker) subscribe() (subscription, error) {
 		Generation: w.member.generation,
 		Active:     w.assigned.Active,
 		Standby:    w.assigned.Standby,
-		Orders:     true,
 	}
 	for _, sub := range w.plan.Subs {
 		info := subInfo{

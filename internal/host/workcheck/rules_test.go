@@ -237,7 +237,7 @@ func TestStoredConnectorsAreJudged(t *testing.T) {
 				"table db.routed degraded it may differ .*", taskWorks,
 			},
 		},
-		"a worker of 1.1.0 sends only the text, which counts for the task": {
+		"a warning without a finding counts for the task": {
 			func(s *sinkScene) {
 				s.writeTables("IcebergSink", "db.a")
 				s.task.Details.Warnings = []string{"table db.a: maintenance failed"}
@@ -262,6 +262,9 @@ func hourly(p catalog.Progress) session.Query {
 }
 
 func TestQueriesAreJudged(t *testing.T) {
+	failed := func(code errcode.Code, message string) catalog.Progress {
+		return catalog.Progress{State: catalog.Failed, LastError: message, ErrorCode: code}
+	}
 	for _, c := range []struct {
 		progress catalog.Progress
 		want     string
@@ -272,23 +275,23 @@ func TestQueriesAreJudged(t *testing.T) {
 		{catalog.Progress{State: catalog.Restoring}, "starting it is restoring its state"},
 		{catalog.Progress{State: catalog.Rebalancing}, "failed it is still rebalancing .*"},
 		{
-			catalog.Progress{State: catalog.Failed, LastError: "GET https://sql:dummy@registry/: 401"},
+			failed(errcode.Other, "GET https://sql:dummy@registry/: 401"),
 			`failed it has failed: GET https://sql:\[hidden\].registry/: 401 .*`,
 		},
 		{
-			catalog.Progress{State: catalog.Failed, LastError: "topic pay, row (id = 7): 1e999 is out of range"},
+			failed(errcode.UnknownValue, "topic pay, row (id = 7): 1e999 is out of range"),
 			"failed it has failed: an input has a row with an unknown value; [^17]*",
 		},
 		{
-			catalog.Progress{State: catalog.Failed, LastError: "duplicate key: 2 rows have the key (bigint 7), and"},
+			failed(errcode.DuplicateKey, "duplicate key: 2 rows have the key (bigint 7), and"),
 			"failed it has failed: several rows have the same key; [^7]*",
 		},
 		{
-			catalog.Progress{State: catalog.Failed, LastError: "a row has an error, most recently: (bigint 7)"},
-			"failed it has failed: a row has an error; [^7]*",
+			failed("", "a row has an error, most recently: (bigint 7)"), // an old report has no code
+			"failed it has failed: its last runner has reported an error; [^7]*",
 		},
 		{
-			catalog.Progress{State: catalog.Failed, LastError: "other words: 7", ErrorCode: errcode.FailingRow},
+			failed(errcode.FailingRow, "other words: 7"),
 			"failed it has failed: a row has an error; [^7]*",
 		},
 		{

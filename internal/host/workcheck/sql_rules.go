@@ -56,6 +56,8 @@ func withoutRows(err error) string {
 		return "several rows have the same key" + details
 	case errors.Is(err, errcode.UnknownValue):
 		return "an input has a row with an unknown value" + details
+	case errors.Is(err, errcode.Unrecorded):
+		return "its last runner has reported an error" + details
 	}
 	return err.Error()
 }

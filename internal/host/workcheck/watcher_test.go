@@ -26,6 +26,7 @@ import (
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -352,7 +353,7 @@ func TestAViewIsJudgedByTheReportsThatArrive(t *testing.T) {
 		c.await("view tally failed no SQL runner .*")
 
 		awaitWhileReporting(running, "view tally working")
-		failed := catalog.Progress{State: catalog.Failed, LastError: "denied"}
+		failed := catalog.Progress{State: catalog.Failed, LastError: "denied", ErrorCode: errcode.Other}
 		awaitWhileReporting(failed, "view tally failed .*denied .*")
 		awaitWhileReporting(running, "view tally working")
 		c.await("view tally failed no SQL runner .*")

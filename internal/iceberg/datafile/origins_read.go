@@ -36,7 +36,7 @@ type Origins struct {
 }
 
 // OpenOrigins reads the spans of a data file. All rows are untraced in a file without origins, such as one that
-// another engine or release 1.1.0 has written.
+// another engine or an earlier release has written.
 func OpenOrigins(ctx context.Context, table *iceberg.Table, entry iceberg.Entry) (*Origins, error) {
 	file := entry.File
 	if _, own := table.Metadata.OwnFile(file.Path); own && file.Format == iceberg.FormatParquet {

@@ -191,7 +191,7 @@ func hasValueBounds(file iceberg.DataFile) bool {
 }
 
 // hasRemovedValues reports whether a removed file's entry has a partition that no live file has, or column bounds.
-// Commit leaves the bounds out, but other engines and release 1.1.0 keep them.
+// Commit leaves the bounds out, but the manifests of other engines and earlier releases have them.
 func (s *dueSearch) hasRemovedValues(
 	ctx context.Context, manifest iceberg.Manifest, partitions map[iceberg.PartitionID]bool,
 ) (bool, error) {

@@ -316,16 +316,16 @@ func New(kind finding.Kind, what string) finding.Finding {
 type Report struct {
 	Cluster string `json:"cluster"`
 	Node    int32  `json:"node"`
-	// Release is the version of the node's program. It is empty from release 1.1.
+	// Release is the version of the node's program.
 	Release string `json:"release,omitempty"`
 	// MetadataOffset is the offset of the last metadata record that the node has applied.
 	MetadataOffset int64             `json:"metadata_offset"`
 	Conditions     []finding.Finding `json:"conditions,omitempty"`
 	// Parts lists what should run. Those that are problems are also among the Conditions.
 	Parts []Part `json:"parts,omitempty"`
-	// State is the memory of what clients have created. It is zero without a broker, and from release 1.1.
+	// State is the memory of what clients have created. It is zero without a broker.
 	State footprint.Report `json:"state,omitzero"`
-	// Trust is empty without TLS, and from release 1.1.
+	// Trust is empty without TLS.
 	Trust []Trust `json:"trust,omitempty"`
 	// MetadataBlocked means that the node cannot append to its metadata log: the disk is full or stalled.
 	MetadataBlocked bool `json:"metadata_blocked,omitempty"`

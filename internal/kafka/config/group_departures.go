@@ -2,9 +2,9 @@ package config
 
 import "sync"
 
-// Some defaults of share groups depart from those of Apache Kafka and of release 1.1, which lose jobs. While a broker
-// of either may lead a partition, all brokers use the earlier defaults, so that a change of leader does not change
-// what a group gets. This file lists these configs, and gives a Config the earlier defaults.
+// Some defaults of share groups depart from those of Apache Kafka, which lose jobs. While a broker of Kafka may lead a
+// partition, all brokers use the earlier defaults, so that a change of leader does not change what a group gets. This
+// file lists these configs, and gives a Config the earlier defaults.
 
 // A Departure is a group config whose default differs from Apache Kafka's.
 type Departure struct {

@@ -52,12 +52,6 @@ const (
 	ShareOrder = "ottla.share.order"
 )
 
-// CheckedByPreviousRelease returns the features that brokers register only because a controller of release 1.1 checks them.
-// Without them, it would refuse the stores of Google and Azure, rehearsals, and subject name strategies.
-func CheckedByPreviousRelease() []string {
-	return []string{"ottla.cloud.stores", "ottla.mirror.rehearsal", "ottla.schema.subjects"}
-}
-
 // Tagged fields for broken links between brokers. Apache Kafka skips them.
 const (
 	// UnreachableBrokersTag is a tagged field of BrokerHeartbeat requests. It holds the IDs of the

@@ -3,8 +3,8 @@
 package opentxn
 
 const (
-	// Tag is a tagged field of a DescribeProducers request. Apache Kafka and release 1.1 skip it and return all
-	// producers, so the client must filter the response too.
+	// Tag is a tagged field of a DescribeProducers request. Apache Kafka skips it and returns all producers, so the
+	// client must filter the response too.
 	Tag = 10_190
 	// Only is the value of Tag. Any other value is ignored, because another client might use the number for its own
 	// purpose.

@@ -13,7 +13,7 @@ const MaxGroups = 1000
 // Request names a share group.
 type Request struct {
 	Group string `json:"group"`
-	// Others are further groups. Release 1.1 ignores them.
+	// Others are further groups.
 	Others []string `json:"others,omitempty"`
 }
 

@@ -11,7 +11,6 @@
 package backupop
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -165,8 +164,7 @@ func runOnce(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (P
 		case err != nil:
 			return Point{}, fmt.Errorf("the result of the backup is unknown: %w", err)
 		case state.Error != "":
-			code := cmp.Or(state.Code, errcode.OfRelease110(state.Error), errcode.Other)
-			return Point{}, errcode.Errorf(code, "the backup failed: %s", state.Error)
+			return Point{}, errcode.Errorf(state.Code, "the backup failed: %s", state.Error)
 		case state.Point != nil:
 			return *state.Point, nil
 		case progress != nil:

@@ -89,8 +89,7 @@ type View struct {
 	Brokers []Broker `json:"brokers"`
 	// Pins has the pin of each partition, for the topics that have any.
 	Pins map[string][]Pin `json:"pins,omitempty"`
-	// Elastic has the topics whose number of replicas follows the number of brokers. It is nil for release 1.1, whose
-	// default replication factors are Kafka's.
+	// Elastic has the topics whose number of replicas follows the number of brokers. It is nil for Apache Kafka.
 	Elastic map[string]bool `json:"elastic"`
 	// MinInsyncUnstated is set if the cluster has no stated min.insync.replicas, although it may list a value.
 	MinInsyncUnstated bool `json:"min_insync_unstated,omitempty"`

@@ -20,8 +20,8 @@ import (
 // after a restart. So each broker names its footprint.Limit in its heartbeats, and the controller creates no more
 // replicas and delegation tokens than that allows. It does not limit moves and repairs of replicas.
 //
-// The limits are soft state. A new controller learns them with the next heartbeats, and a broker of Apache Kafka or
-// release 1.1 has none.
+// The limits are soft state. A new controller learns them with the next heartbeats, and a broker of Apache Kafka has
+// none.
 
 // stateLimitTag is the tagged field of a heartbeat with the broker's limit, as an unsigned varint.
 const stateLimitTag = 10_195

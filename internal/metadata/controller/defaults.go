@@ -46,7 +46,7 @@ func (c *Controller) adoptDefaults(env Env) []Result {
 	// The checks go on until the image has the record, because Raft may drop the result.
 	c.watchDefaults(env.Image, env.Now)
 	migrating := c.cfg.Migrating != nil && c.cfg.Migrating()
-	// The brokers of a restored cluster have yet to register, and may be of the previous release.
+	// The brokers of a restored cluster have yet to register, and may lack the defaults.
 	unknown := env.Image.NumBrokers() == 0
 	if c.adoptAt.IsZero() || migrating || unknown || len(defaults.Lacking(env.Image, env.Voters)) > 0 {
 		return nil

@@ -42,8 +42,8 @@ func checkErasure(env Env, e erasure.Erasure) (*kerr.Error, error) {
 		return kerr.InvalidRequest, err
 	}
 	if ids := defaults.Lacking(env.Image, env.Voters); len(ids) > 0 {
-		return kerr.PolicyViolation, fmt.Errorf("the nodes %v run Apache Kafka or Ottla 1.1, and would go on serving "+
-			"erased records; upgrade, migrate or unregister them first", ids)
+		return kerr.PolicyViolation, fmt.Errorf("the nodes %v run Apache Kafka, and would go on serving "+
+			"erased records; migrate or unregister them first", ids)
 	}
 	for _, p := range e.Partitions {
 		t, exists := env.Image.TopicByID(p.TopicID)

@@ -43,5 +43,5 @@ func TestAnErasureIsStoredOnceOrRefused(t *testing.T) {
 		}
 	}
 	w.registerWith("2") // it is fenced, but can return
-	wantRefusal("people", 0, "the nodes [2] run Apache Kafka or Ottla 1.1")
+	wantRefusal("people", 0, "the nodes [2] run Apache Kafka")
 }

@@ -87,7 +87,7 @@ func (c *Controller) alterScram(env Env, req *kmsg.AlterUserSCRAMCredentialsRequ
 		}
 		resp.Results = append(resp.Results, rr)
 	}
-	if defaults.Adopted(env.Image) { // a node of the previous release would go on running the users' connectors
+	if defaults.Adopted(env.Image) { // only then does every node stop the users' connectors
 		out = append(out, deleteduser.Delete(env.Image, deleted)...)
 	}
 	return Result{Records: append(out, removeTokensOf(env.Image, revoked)...), Response: resp}

@@ -14,8 +14,8 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// Share groups have other defaults than in Apache Kafka and in release 1.1 (config.GroupDepartures). This file keeps
-// the earlier values where a cluster relies on them, and rejects the settings that a broker would ignore.
+// Share groups have other defaults than in Apache Kafka (config.GroupDepartures). This file keeps the earlier values
+// where a cluster relies on them, and rejects the settings that a broker would ignore.
 
 // keepKafkasShareDefaults is the keeper for a cluster that Apache Kafka has formed, whose applications were written for
 // Kafka's defaults. Such a cluster has no history ID.

@@ -10,9 +10,9 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// checkShareWaits validates the change of a group's configs from old to next. Apache Kafka ignores the back-off and the
-// fixed delay of a share group, and release 1.1 also the order by key. As a leader, such a broker would deliver records
-// early without a sign.
+// checkShareWaits validates the change of a group's configs from old to next. Apache Kafka ignores the back-off, the
+// fixed delay and the order by key of a share group. As a leader, such a broker would deliver records early without a
+// sign.
 func checkShareWaits(img *image.Image, old, next map[string]string) *apiError {
 	for _, key := range []string{config.ShareBackoffKey, config.ShareDelayKey} {
 		if ms, _ := parseInt(strings.TrimSpace(next[key])); ms == 0 || next[key] == old[key] {

@@ -23,7 +23,7 @@ func TestAShareGroupGetsNoDelayThatABrokerWouldIgnore(t *testing.T) {
 		t.Errorf("with a new broker: %v", e)
 	}
 	if checkShareWaits(w.img, nil, map[string]string{config.ShareOrderKey: "key"}) == nil {
-		t.Error("the order by key is accepted next to a broker of release 1.1")
+		t.Error("the order by key is accepted next to a broker that lacks it")
 	}
 	register("2", feature.SchemaValidation)
 	if checkShareWaits(w.img, nil, delayed) == nil {

@@ -65,8 +65,8 @@ func (c *Controller) judgeSlowBrokers(img *image.Image) slowness.Verdict {
 		case !active(img, id):
 		case s.inherited:
 			return slowness.Verdict{Pending: true}
-		// This broker runs Apache Kafka or an earlier release, or has the mechanism switched off. As a leader it would
-		// keep waiting for a slow follower, and would not take the follower back when the ISR needs it.
+		// This broker runs Apache Kafka, or has the mechanism switched off. As a leader it would keep waiting for a
+		// slow follower, and would not take the follower back when the ISR needs it.
 		case s.slowness == nil:
 			complete = false
 		case len(s.slowness.Suspects) > 0:

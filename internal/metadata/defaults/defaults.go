@@ -5,8 +5,8 @@
 // earlier default. So the active controller adopts them all in one step, once every node supports them. The same step
 // stores the earlier values that must stay, as ordinary configs and ACLs. A new cluster adopts them when it forms.
 //
-// The record is a config of a topic whose name is invalid (docs/formats/ottla.md). Apache Kafka and release 1.1 replay
-// and snapshot such records, and otherwise ignore them. No client can alter them.
+// The record is a config of a topic whose name is invalid (docs/formats/ottla.md). Apache Kafka replays and snapshots
+// such records, and otherwise ignores them. No client can alter them.
 //
 // To run the main tests of this package:
 //
@@ -21,8 +21,8 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// Feature is registered by the brokers and controllers that obey the defaults. It is never finalized, so that a node of
-// the previous release can still join after a rollback.
+// Feature is registered by the brokers and controllers that obey the defaults. It is never finalized, because a
+// controller would then reject the brokers of Apache Kafka.
 const Feature = "ottla.safe.defaults"
 
 const (
@@ -48,9 +48,9 @@ func IsRecord(r *record.ConfigRecord) bool {
 	return r.ResourceType == image.TopicConfig && r.ResourceName == resourceName
 }
 
-// Lacking returns the sorted IDs of the registered brokers and of the voters that run Apache Kafka or release 1.1. A
-// fenced broker counts, because it can return. A controller that is not among the voters does not: its registration
-// outlives its removal from the quorum.
+// Lacking returns the sorted IDs of the registered brokers and of the voters that run Apache Kafka. A fenced broker
+// counts, because it can return. A controller that is not among the voters does not: its registration outlives its
+// removal from the quorum.
 func Lacking(img *image.Image, voters []model.NodeID) []model.NodeID {
 	ids := img.BrokersWithout(Feature)
 	for _, id := range voters {

@@ -46,7 +46,7 @@ const (
 	OriginOperator = "operator"
 )
 
-// OriginResource holds OriginKey. No topic can have its name, so Apache Kafka and release 1.1 ignore it.
+// OriginResource holds OriginKey. No topic can have its name, so Apache Kafka ignores it.
 func OriginResource() image.ConfigResource {
 	return image.ConfigResource{Type: image.TopicConfig, Name: "origin:cluster"}
 }

@@ -27,16 +27,10 @@ const (
 	Promote = "standby.promote" // PromoteRequest, PromotePlan
 	Resync  = "standby.resync"  // ResyncRequest, ResyncPlan
 	Delete  = "standby.delete"  // DeleteRequest, DeletePlan
-	// CreateWithoutRegistry is Create for a request with NoRegistry. Only the commands of release 1.1 send it.
-	CreateWithoutRegistry = "standby.create.noregistry"
 	// Login replaces only the client properties of a standby, which may have ended.
 	Login = "standby.login" // CreateRequest with only Name and Client, CreatePlan without topics and groups
 	// SetReadOnly is sent to the source of a switch-over. It returns when all leaders enforce the new state.
 	SetReadOnly = "standby.readonly" // ReadOnlyRequest, ReadOnlyResponse
-	// Rehearse and FailoverSaving are Promote for a request with Rehearse or Save. Only the commands of release 1.1
-	// send them.
-	Rehearse       = "standby.rehearse"
-	FailoverSaving = "standby.failover.saving"
 
 	DiscardFailover   = "standby.discard"   // DiscardRequest, DiscardPlan
 	DescribeOwnership = "standby.ownership" // OwnershipRequest, Ownership

@@ -5,8 +5,8 @@
 // writes an object with a random name, the marker, and the controller records that name in the metadata. Package tier
 // uses only a store that has the marker.
 //
-// The record is a config of a topic whose name is invalid (docs/formats/tier.md). Apache Kafka and release 1.1 replay
-// and snapshot such records, and otherwise ignore them. No client can alter them, and a restore drops them.
+// The record is a config of a topic whose name is invalid (docs/formats/tier.md). Apache Kafka replays and snapshots
+// such records, and otherwise ignores them. No client can alter them, and a restore drops them.
 package storemark
 
 import (

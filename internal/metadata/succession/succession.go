@@ -6,8 +6,8 @@
 //
 // Such a follower must not truncate. But a follower that was down during an unclean election sees the same, and must
 // truncate. The controller therefore stores an order with each election in which an operator or a topic's config has
-// accepted a loss. Orders are configs of a topic whose name is invalid (docs/formats/ottla.md). Apache Kafka and
-// release 1.1 replay and snapshot such records, and otherwise ignore them.
+// accepted a loss. Orders are configs of a topic whose name is invalid (docs/formats/ottla.md). Apache Kafka replays
+// and snapshots such records, and otherwise ignores them.
 //
 // To run the main tests of this package:
 //

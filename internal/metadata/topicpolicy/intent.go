@@ -7,7 +7,7 @@ import (
 )
 
 // intentTag is a tagged field of CreateTopics, CreatePartitions and IncrementalAlterConfigs, with an Intent as JSON.
-// Apache Kafka and release 1.1 skip it.
+// Apache Kafka skips it.
 const intentTag = 10_230
 
 // An Intent asks the controller to judge a request as one step of a larger task. The controller obeys Copies and Changes

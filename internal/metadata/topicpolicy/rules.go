@@ -84,11 +84,11 @@ func CheckChange(img *image.Image, voters []model.NodeID, next map[string]string
 	return nil
 }
 
-// checkNodes returns an error unless every node knows rules. A controller of release 1.1 or of Apache Kafka would not
-// enforce them, and such a broker would hide them as secrets, and leave them out of backups.
+// checkNodes returns an error unless every node knows rules. A controller of Apache Kafka would not enforce them, and
+// such a broker would hide them as secrets, and leave them out of backups.
 func checkNodes(img *image.Image, voters []model.NodeID) error {
 	if ids := defaults.Lacking(img, voters); len(ids) > 0 {
-		return fmt.Errorf("nodes %v would ignore it; upgrade, migrate or unregister them first", ids)
+		return fmt.Errorf("nodes %v would ignore it; migrate or unregister them first", ids)
 	}
 	if !defaults.Adopted(img) {
 		return errors.New("upgrade all nodes first, and finish a migration from Apache Kafka")

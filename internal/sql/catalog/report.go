@@ -84,7 +84,7 @@ func (p *Progress) Err() error {
 	if p.LastError == "" {
 		return nil
 	}
-	return errcode.With(cmp.Or(p.ErrorCode, errcode.OfRelease110(p.LastError), errcode.Other), errors.New(p.LastError))
+	return errcode.With(cmp.Or(p.ErrorCode, errcode.Unrecorded), errors.New(p.LastError))
 }
 
 // SetError sets LastError and its code. err may be nil.

@@ -56,7 +56,7 @@ func (c *connections) ownerOf(e catalog.Entry) (owner httpauth.Actor, err error)
 	switch claim := e.Ownership; {
 	case c.owners == nil:
 	case claim.Signature == "":
-		err = errors.New("it was created by Ottla 1.1 or earlier, or while no node could sign it")
+		err = errors.New("it was created by an earlier release, or while no node could sign it")
 	default:
 		owner, err = c.owners.Verify(claim.Signature, claim.Digest.Content())
 	}

@@ -45,8 +45,8 @@ func (q Query) LateLoss() LateLoss {
 	return l
 }
 
-// LacksLateRows reports whether the query has dropped late rows whose loss is not yet accepted. Runners of release 1.1.0
-// only counted such rows, so these have no Drops, and fail no reader.
+// LacksLateRows reports whether the query has dropped late rows whose loss is not yet accepted. The stored state of an
+// earlier release has only the number of such rows, so these have no Drops, and fail no reader.
 func (q Query) LacksLateRows() bool { return q.Drops.HasLate() || q.Late > 0 && q.AcceptedLoss == 0 }
 
 // Cause returns a clause that names the query.

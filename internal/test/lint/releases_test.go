@@ -8,21 +8,21 @@ import (
 	"testing"
 )
 
-// mayNameOldReleases lists the files and directories that may name a release before 1.1.0, because they describe
+// mayNameOldReleases lists the files and directories that may name a release before 1.2.0, because they describe
 // or write its stored data.
 var mayNameOldReleases = []string{
 	"internal/kafka/config/properties.txt", // a cluster's stored origin decides ottla.rebalance.load.enable=auto
 	"internal/test/",
 }
 
-// oldReleases matches the numbers of the releases before 1.1.0. Without a word such as "release" before it, only a
+// oldReleases matches the numbers of the releases before 1.2.0. Without a word such as "release" before it, only a
 // whole number counts, and not one within an IP address or after the name of another program.
-var oldReleases = regexp.MustCompile(`(?i)\b(ottla|releases?) v?(0\.[1-4]|1\.0)\b|` +
-	`\b(of|in|from|before|since|until|to|and|or) (0\.[1-4]|1\.0)\.0($|[^.\d]|\.($|\D))`)
+var oldReleases = regexp.MustCompile(`(?i)\b(ottla|releases?) v?(0\.[1-4]|1\.[01])\b|` +
+	`\b(of|in|from|before|since|until|to|and|or) (0\.[1-4]|1\.[01])\.0($|[^.\d]|\.($|\D))`)
 
 // Nodes upgrade one at a time only from the previous release, so code needs to know no older one. A reader of stored
 // data describes the field that the data may lack, which stays true whichever release has written it.
-func TestSourceNamesNoReleaseBefore110(t *testing.T) {
+func TestSourceNamesNoReleaseBefore120(t *testing.T) {
 	t.Chdir(root)
 	for name, text := range textFiles(t) {
 		isSource := path.Ext(name) == ".go" && !strings.HasSuffix(name, "_test.go") ||
@@ -51,7 +51,8 @@ func TestOldReleasesAreDetected(t *testing.T) {
 		"// Release\n\t// 1.0.0 created": true,
 		"the commands of 0.4.0 send it":  true,
 		"builds before 0.2.0.":           true,
-		"a controller of release 1.1":    false,
+		"a controller of release 1.1":    true,
+		"a controller of release 1.2":    false,
 		"steps of 0.1 do not drift":      false,
 		"a route to 1.0.0.0/8":           false,
 		"Apache Iceberg 1.0.0":           false,

@@ -18,11 +18,8 @@ import (
 
 // foreignMessages has the functions that may look for words in a message, each with the author of those messages.
 var foreignMessages = map[string]string{
-	"internal/text/errcode.OfRelease110":              "Ottla 1.1.0",
-	"internal/cli/tablecmd.lossWarningOfRelease110":   "Ottla 1.1.0",
-	"internal/cli/connectcmd.isStreamingInRelease110": "Ottla 1.1.0",
-	"internal/cli.writeExport":                        "every release of Ottla, in the first line of an exported file",
-	"internal/sql/collation.IsCitext":                 "every release of Ottla, in the stored rule of a captured column",
+	"internal/cli.writeExport":        "every release of Ottla, in the first line of an exported file",
+	"internal/sql/collation.IsCitext": "every release of Ottla, in the stored rule of a captured column",
 
 	"internal/client/admin.ReasonOf":                "Apache Kafka",
 	"internal/cli/restorecmd.rejectsGaps":           "Apache Kafka",

@@ -17,9 +17,12 @@ type Code string
 
 func (c Code) Error() string { return string(c) }
 
-// Other is the code of every failure that has none of its own. Only another program or release 1.1.0 sends no code, so
-// a receiver interprets no other messages than theirs.
+// Other is the code of every failure that has none of its own. Only another program sends no code, so a receiver
+// interprets no other messages than that program's.
 const Other Code = "other"
+
+// Unrecorded is the code of a failure that was stored without a code. Its message may quote the values of a row.
+const Unrecorded Code = "unrecorded"
 
 // The failures of a request to a service.
 const (

@@ -40,7 +40,7 @@ func (t *Topic) refreshErasures(ctx context.Context, to Target) error {
 		list, err = operation.Call[erasure.List](ctx, im.leader, erasure.ListOperation, req)
 		return err
 	})
-	// A cluster of an earlier release has no erasures, and the copy reports a cluster that cannot import.
+	// Apache Kafka has no erasures, and the copy reports a cluster that cannot import.
 	if err != nil && !errors.Is(err, operation.ErrUnsupported) {
 		return fmt.Errorf("restoring %s: %w", t.Name, err)
 	}

@@ -40,7 +40,7 @@ const (
 	maxWarnings = 20
 	// warningsTable is in users' databases, so its name and its columns must not change.
 	warningsTable = "ottla_sink_warnings"
-	// formerRemedy ends the warnings that release 1.1.0 has stored in warningsTable.
+	// formerRemedy ends the warnings that an earlier release has stored in warningsTable.
 	formerRemedy = "read the source table again with `ottla connect snapshot`"
 )
 

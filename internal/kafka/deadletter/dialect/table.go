@@ -60,7 +60,7 @@ func dialects() []dialect {
 		groups:    []string{deadletter.ShareGroup},
 		errors:    []string{deadletter.ShareMessage},
 		omitted:   deadletter.ShareOmitted,
-		// Apache Kafka and Ottla 1.1.0 copy at most the key and value, and write no timestamp.
+		// A letter without a timestamp, such as one of Apache Kafka, has at most the key and value.
 		dropsHeaders: func(failure map[string][]byte) bool { return !has(failure, deadletter.ShareTimestamp) },
 	}, {
 		name:      "connect", // KIP-298
