@@ -17,7 +17,7 @@ import (
 	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/userdelete"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/security/sasl"
@@ -100,7 +100,7 @@ func newAppCreate(c *appCommand) *cobra.Command {
 	flags.StringVar(&c.format, "format", "",
 		"`format` of the settings: properties, librdkafka (for kcat), or json as for a --file NAME.json")
 	flags.StringVar(&c.registry, "registry", "",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+local.RegistryURLEnv+
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+serviceaddr.RegistryURLEnv+
 			")")
 	flags.BoolVar(&c.newPassword, "new-password", false, "replace the password of an existing user, also in its --file")
 	flags.BoolVar(&c.disconnect, "disconnect", false, "with --new-password, "+disconnectUsage)
@@ -256,7 +256,7 @@ func (c *appCommand) settings(ctx context.Context, bindings []acl.Binding) (comm
 
 // registryURLs leaves out the administrator's credentials, and any URL that would expose the password.
 func (c *appCommand) registryURLs(ctx context.Context) string {
-	registry := c.cluster.Endpoint(c.registry, local.RegistryURLEnv)
+	registry := c.cluster.Endpoint(c.registry, serviceaddr.RegistryURLEnv)
 	found := registry.NamedURLs()
 	if len(found) == 0 {
 		found = registry.Locate(ctx, "registry").URLs

@@ -13,7 +13,7 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/apply/plan"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/cert"
@@ -35,11 +35,11 @@ func (t *applyTarget) flags(cmd *cobra.Command) {
 }
 
 func (t *applyTarget) registry() command.Endpoint {
-	return t.Endpoint(t.registryURL, local.RegistryURLEnv)
+	return t.Endpoint(t.registryURL, serviceaddr.RegistryURLEnv)
 }
 
 func (t *applyTarget) worker() command.Endpoint {
-	return t.Endpoint(t.connectURL, local.ConnectURLEnv)
+	return t.Endpoint(t.connectURL, serviceaddr.ConnectURLEnv)
 }
 
 // stallTimeoutFactor is how many times --timeout a change may take to become visible.

@@ -9,7 +9,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/review"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 )
 
 // warnOfValidation warns if changes to the schema validation of topics have no effect, or stop their producers.
@@ -35,8 +35,8 @@ func validationServices(
 	cluster := &apply.Cluster{Client: a.Kafka(), Timeout: c.Timeout}
 	if services, ok := h.Services.(command.ApplyServices); ok {
 		services.AddServices(cluster, command.ApplyEndpoints{
-			Registry: c.Endpoint("", local.RegistryURLEnv),
-			Connect:  c.Endpoint("", local.ConnectURLEnv),
+			Registry: c.Endpoint("", serviceaddr.RegistryURLEnv),
+			Connect:  c.Endpoint("", serviceaddr.ConnectURLEnv),
 			Client:   c.Client,
 		})
 	}

@@ -12,7 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/rest"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -43,7 +43,7 @@ func TestADefaultAddressMustSuitTheCluster(t *testing.T) {
 	}
 	schema := rest.RegistryFlags
 	consume := func(cmd *cobra.Command) *rest.Client {
-		return rest.RegistryClient(command.ConnectionFlags(cmd).Endpoint("", local.RegistryURLEnv))
+		return rest.RegistryClient(command.ConnectionFlags(cmd).Endpoint("", serviceaddr.RegistryURLEnv))
 	}
 
 	expect(nil, rest.WorkerFlags, worker, toFirst)

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/lookup"
 	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -61,7 +62,7 @@ func (r *localRegistry) isAt(u *url.URL) bool {
 func (r *localRegistry) namesOf(bound *url.URL) []string {
 	const loopback = "127.0.0.1"
 	names := []string{bound.Hostname()}
-	configured, err := url.Parse(local.WithScheme(r.node.Settings.String(config.OttlaRegistryListener)))
+	configured, err := url.Parse(serviceaddr.WithScheme(r.node.Settings.String(config.OttlaRegistryListener)))
 	if err == nil && configured.Port() == bound.Port() {
 		names = append(names, configured.Hostname())
 	}
@@ -94,7 +95,7 @@ func (r *localRegistry) reader(ctx context.Context, address string) decode.Regis
 	if r == nil {
 		return nil
 	}
-	base, err := url.Parse(strings.TrimRight(local.WithScheme(address), "/"))
+	base, err := url.Parse(strings.TrimRight(serviceaddr.WithScheme(address), "/"))
 	if err != nil || base.User != nil || !r.isAt(base) {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -66,8 +67,8 @@ func (p Program) table() []service {
 				name:     "registry",
 				nodeKey:  config.OttlaRegistryListener,
 				key:      "listeners",
-				address:  local.DefaultRegistryAddress,
-				variable: local.RegistryURLEnv,
+				address:  serviceaddr.DefaultRegistry,
+				variable: serviceaddr.RegistryURLEnv,
 			},
 			start:   StartRegistry,
 			check:   checkRegistryStart,
@@ -83,7 +84,7 @@ func (p Program) table() []service {
 				name:     catalogName,
 				nodeKey:  config.OttlaIcebergListener,
 				key:      string(config.OttlaIcebergListener),
-				address:  local.DefaultIcebergAddress,
+				address:  serviceaddr.DefaultIceberg,
 				optional: true,
 			},
 			start:    startCatalog,
@@ -101,8 +102,8 @@ func (p Program) table() []service {
 				name:     "connect",
 				nodeKey:  config.OttlaConnectListener,
 				key:      "listeners",
-				address:  local.DefaultConnectAddress,
-				variable: local.ConnectURLEnv,
+				address:  serviceaddr.DefaultConnect,
+				variable: serviceaddr.ConnectURLEnv,
 			},
 			start:    p.StartWorker,
 			check:    checkWorkerStart,
@@ -119,7 +120,7 @@ func (p Program) table() []service {
 				name:     "postgres",
 				nodeKey:  config.OttlaSQLListener,
 				key:      SQLListenerKey,
-				address:  local.DefaultPostgresAddress,
+				address:  serviceaddr.DefaultPostgres,
 				optional: true,
 			},
 			start:    p.StartSQL,
@@ -137,7 +138,7 @@ func (p Program) table() []service {
 				name:    restName,
 				nodeKey: config.OttlaRESTListener,
 				key:     "listeners",
-				address: local.DefaultRESTAddress,
+				address: serviceaddr.DefaultREST,
 			},
 			start:       startREST,
 			check:       checkRESTStart,

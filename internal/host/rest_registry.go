@@ -12,7 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/client/restclient"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/httptransport"
@@ -33,7 +33,7 @@ func newRESTRegistry(props Properties, l Launch) (restRegistry, error) {
 	if addresses[0] == "" {
 		return restRegistry{}, nil
 	}
-	base, err := url.Parse(strings.TrimRight(local.WithScheme(addresses[0]), "/"))
+	base, err := url.Parse(strings.TrimRight(serviceaddr.WithScheme(addresses[0]), "/"))
 	if err != nil || base.Host == "" || base.User != nil {
 		return restRegistry{}, errors.New("invalid schema.registry.url: expected http://host:port or " +
 			"https://host:port, without credentials, because the proxy uses the registry as its caller")

@@ -17,7 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/clientfile"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
@@ -136,7 +136,7 @@ func (c *Cluster) Endpoint(flag, variable string) Endpoint {
 		Timeout:    c.Timeout,
 		Cluster:    c.WithClient,
 		Locate:     WithCluster(c.WithClient).Locate,
-		isRegistry: variable == local.RegistryURLEnv,
+		isRegistry: variable == serviceaddr.RegistryURLEnv,
 		profile:    c.selectedProfile(),
 	}
 	if c.isSet != nil && c.isSet("command-config") {

@@ -13,7 +13,6 @@ import (
 
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/apply/manifest"
-	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/text/finding"
@@ -33,13 +32,10 @@ type ServiceCommands interface {
 	TopicTable(h Host, c *Connection) *cobra.Command
 }
 
-// Services adds Connect and the schema registry to the command line.
+// Services adds Connect and the schema registry to the command line. It is also a local.Embedder, which this
+// package cannot name without linking the server into every command.
 type Services interface {
 	ServiceCommands
-	// Embed sets up the services that a node's properties enable.
-	Embed(ctx context.Context, n local.Node) (local.Embedded, error)
-	// CheckEmbedded finds the faults that Embed would, for a node that does not run.
-	CheckEmbedded(n local.Node) (warnings []string, err error)
 	// Demo fills a node with the data of `ottla dev demo`, calls ready, and consumes until ctx ends.
 	Demo(ctx context.Context, d Demo, ready func()) error
 	// Diagnose adds the problems of the connectors of a worker's group to those of the cluster, and

@@ -10,7 +10,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/worker"
@@ -57,7 +57,7 @@ func (c *captureCommand) createSQLTables(ctx context.Context, withNewTopics []wo
 	}
 	line := output.NewProgress(c.h.Err)
 	declared, err := s.DeclareCaptured(ctx, capture, sql.Options{
-		Registry: rest.LazyRegistry(ctx, c.connection.Endpoint("", local.RegistryURLEnv)),
+		Registry: rest.LazyRegistry(ctx, c.connection.Endpoint("", serviceaddr.RegistryURLEnv)),
 		Warn:     func(text string) { command.Warning(line, "%s", text) },
 	}, func(done, total int) { line.Show("creating SQL tables: %d of %d", done, total) })
 	line.Clear()

@@ -21,7 +21,7 @@ import (
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/client/restclient"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/internal/worker/spec"
 )
@@ -85,7 +85,7 @@ type copyClient struct {
 func newCopyClient(h command.Host, cmd *cobra.Command) copyClient {
 	workerURL := cmd.Flags().String("url", "",
 		"`URL` of a worker's REST interface (default: the profile's or the cluster's; environment: "+
-			local.ConnectURLEnv+")")
+			serviceaddr.ConnectURLEnv+")")
 	return copyClient{h: h, connection: command.ConnectionFlags(cmd), workerURL: workerURL}
 }
 
@@ -98,7 +98,7 @@ func (c *copyClient) with(run func() error) error {
 	defer client.Close()
 	c.kafka = client
 	c.admin = kadm.NewClient(client)
-	c.worker = rest.WorkerPeer("--url").Client(c.connection.Endpoint(*c.workerURL, local.ConnectURLEnv))
+	c.worker = rest.WorkerPeer("--url").Client(c.connection.Endpoint(*c.workerURL, serviceaddr.ConnectURLEnv))
 	c.worker.Timeout = WorkerTimeout
 	return c.connection.Explain(run())
 }

@@ -16,7 +16,7 @@ import (
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/data/decode"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/metadata/erasure"
 	"ottla.dev/ottla/internal/sql/filter"
 	"ottla.dev/ottla/internal/text/finding"
@@ -93,7 +93,7 @@ func New(h command.Host) *cobra.Command {
 			return err
 		}
 		r := &run{flags: &f, h: h, cluster: c, progress: output.NewProgress(h.Err)}
-		r.worker = rest.WorkerPeer("--connect-url").Client(c.Endpoint(f.connectURL, local.ConnectURLEnv))
+		r.worker = rest.WorkerPeer("--connect-url").Client(c.Endpoint(f.connectURL, serviceaddr.ConnectURLEnv))
 		if err := r.parse(cmd.Context()); err != nil {
 			return err
 		}
@@ -116,9 +116,9 @@ func (f *flags) add(cmd *cobra.Command) {
 	set.StringSliceVar(&f.asEvents, "as-events", nil, "erase only the matching records in these `topics`")
 	set.StringSliceVar(&f.skipTopics, "skip-topic", nil, "leave out these `topics`, such as a dead-letter topic")
 	set.StringVar(&f.registry, "registry", "",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+local.RegistryURLEnv+")")
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+serviceaddr.RegistryURLEnv+")")
 	set.StringVar(&f.connectURL, "connect-url", "",
-		"`URL` of a Connect worker (default: the profile's or the cluster's; environment: "+local.ConnectURLEnv+")")
+		"`URL` of a Connect worker (default: the profile's or the cluster's; environment: "+serviceaddr.ConnectURLEnv+")")
 	set.BoolVar(&f.skipUnchecked, "skip-unchecked", false,
 		"leave the records that cannot be checked, and accept a field that no record has")
 	set.StringVar(&f.export, "export", "", "write the records to this new `file` as JSON lines, and erase nothing")
@@ -218,7 +218,7 @@ func (r *run) parse(ctx context.Context) error {
 	r.criteria = criteria{
 		where:    r.where,
 		now:      time.Now(),
-		registry: rest.LazyRegistry(ctx, r.cluster.Endpoint(r.registry, local.RegistryURLEnv)),
+		registry: rest.LazyRegistry(ctx, r.cluster.Endpoint(r.registry, serviceaddr.RegistryURLEnv)),
 	}
 	for _, key := range r.keys {
 		r.criteria.keys = append(r.criteria.keys, parseKey(key))

@@ -23,7 +23,7 @@ import (
 	"ottla.dev/ottla/internal/console"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/host"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -72,7 +72,7 @@ func NewConsole(h command.Host) *cobra.Command {
 		"`name` of the cluster in the header and in confirmations (default: its address)")
 	flags.BoolVar(&f.Config.ReadOnly, "read-only", false, "reject all changes")
 	flags.BoolVar(&f.Config.NoExport, "no-export", false, "offer no downloads of records or query results")
-	flags.StringVar(&f.connect, "connect-url", "", "`URL` of a Connect worker (environment: "+local.ConnectURLEnv+")")
+	flags.StringVar(&f.connect, "connect-url", "", "`URL` of a Connect worker (environment: "+serviceaddr.ConnectURLEnv+")")
 	flags.StringVar(&f.registry, "registry", "", "`URL` of a schema registry (environment: OTTLA_REGISTRY_URL)")
 	flags.BoolVar(&f.login, "login", false, "require each user to log in")
 	flags.StringVar(&f.oidc.Issuer, "oidc-issuer", "", "`URL` of an OpenID Connect provider, for --login")
@@ -175,8 +175,8 @@ func (f *Console) Configure(ctx context.Context, props host.Properties) (err err
 	cfg.Options = append(cfg.Options, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...))
 	var connectErr, registryErr error
 	cfg.Connect, connectErr = f.service(ctx,
-		rest.WorkerPeer("--connect").Client(f.Endpoint(f.connect, local.ConnectURLEnv)))
-	cfg.Registry, registryErr = f.service(ctx, rest.RegistryClient(f.Endpoint(f.registry, local.RegistryURLEnv)))
+		rest.WorkerPeer("--connect").Client(f.Endpoint(f.connect, serviceaddr.ConnectURLEnv)))
+	cfg.Registry, registryErr = f.service(ctx, rest.RegistryClient(f.Endpoint(f.registry, serviceaddr.RegistryURLEnv)))
 	return errors.Join(connectErr, registryErr)
 }
 

@@ -12,7 +12,7 @@ import (
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/host"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 )
 
 const sqlLong = `Runs the materialized views and other persistent queries of a cluster until it receives SIGTERM or
@@ -48,7 +48,7 @@ func NewSQLServe(h command.Host) *cobra.Command {
 		}
 		return serve(cmd.Context(), host.SQLKind(), h, f, args,
 			func(ctx context.Context, props host.Properties, l host.Launch) (*host.Server, error) {
-				e := f.Endpoint("", local.RegistryURLEnv)
+				e := f.Endpoint("", serviceaddr.RegistryURLEnv)
 				e.CommandConfig = cmp.Or(e.CommandConfig, strings.Join(args, ""))
 				registry := func(ctx context.Context, url, _ string) decode.Registry {
 					e.URL = cmp.Or(url, e.URL)

@@ -18,7 +18,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 )
@@ -94,7 +94,7 @@ func NewConsume(h command.Host) *cobra.Command {
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.registry = registry(args[0])
-			f.filterRegistry = c.Endpoint(cmd.Flag("registry").Value.String(), local.RegistryURLEnv)
+			f.filterRegistry = c.Endpoint(cmd.Flag("registry").Value.String(), serviceaddr.RegistryURLEnv)
 			if err := f.settle(c, cmd.Flags().Changed); err != nil {
 				return err
 			}

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/command"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/text/rawjson"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -60,7 +60,7 @@ func registryFlag(
 	return func(topic string) registryCoding {
 		return func(format, subject, part string) (found coding, err error) {
 			found.kind = "schema"
-			registry := c.Endpoint(*url, local.RegistryURLEnv)
+			registry := c.Endpoint(*url, serviceaddr.RegistryURLEnv)
 			switch {
 			case h.Services == nil:
 				err = command.CoreBuildError(format)

@@ -14,7 +14,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/deadletters"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/deadletter/dialect"
 	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
@@ -114,7 +114,7 @@ func (f *letterFlags) parse(cmd *cobra.Command, h command.Host, c *command.Clust
 		Filter:      f.Where,
 		KeyFormat:   f.KeyAs,
 		ValueFormat: f.ValueAs,
-		Registry:    c.Endpoint(f.registry, local.RegistryURLEnv),
+		Registry:    c.Endpoint(f.registry, serviceaddr.RegistryURLEnv),
 	})
 	if err == nil {
 		f.Match = filter.Match

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -72,7 +72,7 @@ func TestADefaultAddressFailsOnlyOnAProvenMismatch(t *testing.T) {
 	expect(c, command.ErrDefaultAddress, "")
 
 	consume := func(cmd *cobra.Command) *Client {
-		return RegistryClient(command.ConnectionFlags(cmd).Endpoint("", local.RegistryURLEnv))
+		return RegistryClient(command.ConnectionFlags(cmd).Endpoint("", serviceaddr.RegistryURLEnv))
 	}
 	expect(parsed(consume), nil, "")
 

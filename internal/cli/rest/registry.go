@@ -12,7 +12,7 @@ import (
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/lookup"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/sql"
 )
 
@@ -22,7 +22,7 @@ func RegistryFlags(cmd *cobra.Command) *Client {
 	flags := cmd.Flags()
 	// The variable is not the flag's default, because the help would print a password in it.
 	flags.Func("registry",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+local.RegistryURLEnv+")",
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+serviceaddr.RegistryURLEnv+")",
 		func(url string) error {
 			c.URL = url
 			return nil
@@ -39,9 +39,9 @@ func RegistryClient(e command.Endpoint) *Client {
 	return Peer{
 		Name:     "schema registry",
 		service:  "registry",
-		Address:  local.DefaultRegistryAddress,
+		Address:  serviceaddr.DefaultRegistry,
 		flag:     "--registry",
-		variable: local.RegistryURLEnv,
+		variable: serviceaddr.RegistryURLEnv,
 		start:    "ottla registry serve",
 		isShared: lacksRegistry,
 		clusterID: func(ctx context.Context, call restclient.Call) (string, error) {

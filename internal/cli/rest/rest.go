@@ -23,7 +23,7 @@ import (
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/restclient"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/httptransport"
@@ -52,9 +52,9 @@ func WorkerPeer(flag string) Peer {
 	return Peer{
 		Name:     "worker",
 		service:  "connect",
-		Address:  local.DefaultConnectAddress,
+		Address:  serviceaddr.DefaultConnect,
 		flag:     flag,
-		variable: local.ConnectURLEnv,
+		variable: serviceaddr.ConnectURLEnv,
 		start:    "ottla connect worker",
 		clusterID: func(ctx context.Context, call restclient.Call) (string, error) {
 			return restclient.Connect{Call: call}.ClusterID(ctx)
@@ -117,7 +117,7 @@ func WorkerFlags(cmd *cobra.Command) *Client {
 	flags := cmd.Flags()
 	// The variable is not the flag's default, because the help would print a password in it.
 	flags.Func("url", "`URL` of a worker's REST interface (default: the profile's or the cluster's; environment: "+
-		local.ConnectURLEnv+")",
+		serviceaddr.ConnectURLEnv+")",
 		func(url string) error {
 			c.URL = url
 			return nil
@@ -146,7 +146,7 @@ func (c *Client) Registry() restclient.Registry { return restclient.Registry{Cal
 
 // open returns the connection to an address. It sends nothing.
 func (c *Client) open(e command.Endpoint, address string) (connection, error) {
-	base, err := url.Parse(strings.TrimRight(local.WithScheme(address), "/"))
+	base, err := url.Parse(strings.TrimRight(serviceaddr.WithScheme(address), "/"))
 	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" {
 		return connection{}, command.UsageErrorf("invalid URL: expected http://host:port or https://host:port")
 	}

@@ -16,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/sys/build"
 )
 
@@ -57,12 +58,12 @@ func demoAddresses(free bool) (d command.Demo, err error) {
 	d = command.Demo{
 		Broker:     command.DefaultServer,
 		Controller: "127.0.0.1:9093",
-		Postgres:   local.DefaultPostgresAddress,
-		Iceberg:    local.DefaultIcebergAddress,
-		Console:    local.DefaultHTTPAddress,
-		Connect:    local.DefaultConnectAddress,
-		Registry:   local.DefaultRegistryAddress,
-		REST:       local.DefaultRESTAddress,
+		Postgres:   serviceaddr.DefaultPostgres,
+		Iceberg:    serviceaddr.DefaultIceberg,
+		Console:    serviceaddr.DefaultHTTP,
+		Connect:    serviceaddr.DefaultConnect,
+		Registry:   serviceaddr.DefaultRegistry,
+		REST:       serviceaddr.DefaultREST,
 	}
 	all := []*string{&d.Broker, &d.Controller, &d.Console, &d.Connect, &d.Registry, &d.Postgres, &d.Iceberg, &d.REST}
 	for i := 0; i < len(all) && !free; i++ {

@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/sys/objstore"
@@ -404,7 +404,7 @@ func (c *initCommand) printStart(created []plannedNode, isDefault bool) {
 	}
 	fmt.Fprint(c.Out, "\nThen check the cluster:\n\n")
 	for _, name := range []string{
-		command.ServersEnv, command.ConfigEnv, command.ProfileEnv, local.RegistryURLEnv, local.ConnectURLEnv,
+		command.ServersEnv, command.ConfigEnv, command.ProfileEnv, serviceaddr.RegistryURLEnv, serviceaddr.ConnectURLEnv,
 	} {
 		if os.Getenv(name) != "" { // it would override the profile
 			fmt.Fprintf(c.Out, "  unset %s\n", name)

@@ -158,10 +158,10 @@ func serve(ctx context.Context, h command.Host, self local.Node, membership *for
 	stopStandbys := startStandbys(self)
 	var services local.Embedded
 	var failed error
-	if h.Services != nil {
+	if embedder, ok := h.Services.(local.Embedder); ok {
 		self.OpenBucket = h.OpenBucket
 		self.Metrics = n.Metrics()
-		services, failed = h.Services.Embed(ctx, self)
+		services, failed = embedder.Embed(ctx, self)
 	}
 	if failed == nil {
 		if InContainer() { // Testcontainers and health checks wait for these words in the log

@@ -3,7 +3,7 @@ package servecmd
 import (
 	"strings"
 
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
@@ -23,6 +23,6 @@ func (src *SettingsSource) addServiceDefaults(props map[string]string, ours map[
 		add(enable, "true")
 	}
 	if strings.EqualFold(strings.TrimSpace(props[enable]), "true") {
-		add(string(config.OttlaHTTPListener), local.DefaultHTTPAddress) // for the console
+		add(string(config.OttlaHTTPListener), serviceaddr.DefaultHTTP) // for the console
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/clientfile"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/text/finding"
@@ -76,7 +76,7 @@ func (src *SettingsSource) Load(log *slog.Logger) (*config.Config, error) {
 		src.addServiceDefaults(props, ours)
 	}
 	const httpKey = string(config.OttlaHTTPListener)
-	src.defaultHTTP = ours[httpKey] && props[httpKey] == local.DefaultHTTPAddress
+	src.defaultHTTP = ours[httpKey] && props[httpKey] == serviceaddr.DefaultHTTP
 	load := config.LoadOffline
 	if !src.offline {
 		load = config.ReadJVM(config.Sources{Env: src.javaOptions, ReadFile: src.referenced.Read}).Load

@@ -65,11 +65,12 @@ It opens no port, contacts no cluster and writes nothing.`,
 // checkStart runs the checks of a start that need neither a port nor another node.
 func checkStart(h command.Host, src *SettingsSource, s *config.Config) (warnings []string, err error) {
 	warnings, err = node.Check(vfs.OS(), s, h.OpenBucket, time.Now())
-	if err = errors.Join(h.CheckEmbedding(s), err); err != nil || h.Services == nil {
+	embedder, hasServices := h.Services.(local.Embedder)
+	if err = errors.Join(h.CheckEmbedding(s), err); err != nil || !hasServices {
 		return warnings, err // the services would repeat the error of a keystore
 	}
 	self := local.Node{Settings: s, OpenBucket: h.OpenBucket, DefaultHTTP: src.defaultHTTP}
-	ofServices, err := h.Services.CheckEmbedded(self)
+	ofServices, err := embedder.CheckEmbedded(self)
 	return append(warnings, ofServices...), err
 }
 

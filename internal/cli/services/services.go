@@ -25,6 +25,8 @@ import (
 
 type services struct{ plugins func() connect.Plugins }
 
+var _ local.Embedder = services{}
+
 // New returns the services. It calls plugins only when a command needs them.
 func New(plugins func() connect.Plugins) command.Services { return services{plugins} }
 

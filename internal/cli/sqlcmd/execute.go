@@ -17,7 +17,7 @@ import (
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/engine/store"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
@@ -26,7 +26,7 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-const registryEnv = local.RegistryURLEnv
+const registryEnv = serviceaddr.RegistryURLEnv
 
 // orDefault returns the bytes of --memory. A query takes them only as its state grows. With the least default, some
 // hundred thousand groups or joined rows already go to disk, which about doubles their cost.

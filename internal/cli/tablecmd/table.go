@@ -20,7 +20,7 @@ import (
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/host"
-	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/host/serviceaddr"
 	"ottla.dev/ottla/internal/iceberg/catalog"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker/spec"
@@ -91,9 +91,9 @@ func New(h command.Host, connection *command.Connection) *cobra.Command {
 	flags.BoolVar(&c.noWait, "no-wait", false, "do not wait for the backfill")
 	flags.BoolVar(&c.partial, "partial", false, "accept change events whose oldest records have been deleted")
 	flags.StringVar(&c.workerURL, "connect-url", "",
-		"`URL` of a Connect worker (default: the profile's or the cluster's; environment: "+local.ConnectURLEnv+")")
+		"`URL` of a Connect worker (default: the profile's or the cluster's; environment: "+serviceaddr.ConnectURLEnv+")")
 	flags.StringVar(&c.registryURL, "registry", "",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+local.RegistryURLEnv+")")
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+serviceaddr.RegistryURLEnv+")")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c.topic = args[0]
 		chosen, err := c.parseFlags(flags.Changed("commit-interval"))
@@ -161,7 +161,7 @@ func (c *tableCommand) run(ctx context.Context, chosen map[string]string) error 
 	if err != nil {
 		return c.connection.Explain(err)
 	}
-	c.worker = rest.WorkerPeer("--connect-url").Client(c.connection.Endpoint(c.workerURL, local.ConnectURLEnv))
+	c.worker = rest.WorkerPeer("--connect-url").Client(c.connection.Endpoint(c.workerURL, serviceaddr.ConnectURLEnv))
 	c.worker.Timeout = connectcmd.WorkerTimeout
 	wait := backfill{tableCommand: c, source: source}
 	c.config, err = c.worker.Connect().Config(ctx, c.connector)
@@ -186,7 +186,7 @@ func (c *tableCommand) run(ctx context.Context, chosen map[string]string) error 
 }
 
 func (c *tableCommand) registry() command.Endpoint {
-	return c.connection.Endpoint(c.registryURL, local.RegistryURLEnv)
+	return c.connection.Endpoint(c.registryURL, serviceaddr.RegistryURLEnv)
 }
 
 func (c *tableCommand) create(ctx context.Context, source *topictable.Source, chosen map[string]string) error {
@@ -224,7 +224,7 @@ func (c *tableCommand) create(ctx context.Context, source *topictable.Source, ch
 			return err
 		}
 		// With the URLs of all nodes, a task finds its own node's registry, which it uses without a password.
-		registryURL = local.WithScheme(cmp.Or(strings.Join(registry.URLs, ","), registry.Peer.Address))
+		registryURL = serviceaddr.WithScheme(cmp.Or(strings.Join(registry.URLs, ","), registry.Peer.Address))
 	}
 	c.config = plan.Config(registryURL)
 	// Old offsets would make it skip records that a new table lacks, whereas a table that remains knows which it has.

@@ -25,6 +25,14 @@ type Node struct {
 	DefaultHTTP bool // the user has not chosen the address of the HTTP listener
 }
 
+// An Embedder runs the services inside a node. The full build's command.Services is an Embedder.
+type Embedder interface {
+	// Embed sets up the services that a node's properties enable.
+	Embed(ctx context.Context, n Node) (Embedded, error)
+	// CheckEmbedded finds the faults that Embed would, for a node that does not run.
+	CheckEmbedded(n Node) (warnings []string, err error)
+}
+
 // Embedded are the services that run inside a node.
 type Embedded interface {
 	PrintAddresses(w io.Writer)

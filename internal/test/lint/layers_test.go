@@ -26,7 +26,7 @@ var innerLayers = map[string]string{
 	"internal/standby": "copier instant settings < checkpoint < .",
 	"internal/data":    "sqlstate columnar change loss twos exact < value parquetjson < decode < schema changetopic",
 	"internal/engine":  "store topology < . task < event driver runtime",
-	"internal/host":    "local workcheck < .",
+	"internal/host":    "local serviceaddr workcheck < .",
 	"internal/cli": "output deletion < kafkatool < command < recordcmd servecmd < migratecmd restorecmd standbycmd < " +
 		". < rest < erasecmd hostcmd schemacmd < connectcmd < tablecmd < services sqlcmd streamscmd",
 }

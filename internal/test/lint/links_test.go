@@ -65,7 +65,9 @@ func TestClientsDoNotLinkTheServer(t *testing.T) {
 	t.Chdir(root)
 	sources(t) // Go's test cache does not see what go list reads
 	clients := strings.Fields(`./internal/client/... ./internal/registry ./internal/sql/... ./internal/iceberg/...
-		./internal/worker/... ./internal/console/... ./internal/restproxy ./connect/builtin ./streams/...`)
+		./internal/worker/... ./internal/console/... ./internal/restproxy ./connect/builtin ./streams/...
+		./internal/cli/command ./internal/cli/recordcmd ./internal/cli/rest ./internal/cli/schemacmd
+		./internal/cli/erasecmd/... ./internal/cli/sqlcmd ./internal/cli/standbycmd ./internal/cli/streamscmd`)
 	if len(linked(t, server, clients...)) == 0 {
 		return // go list is slow, so it runs for each client only to name the client that fails
 	}
