@@ -71,6 +71,7 @@ type tombstoneTimes struct {
 	horizon   int64 // the earliest delete horizon, or math.MaxInt64
 	cleanedAt int64 // the last compaction was at this time or later
 	seenAt    int64 // when the cleaner first saw the log, unless known is set
+	unexpired bool  // the last compaction has kept no expired tombstone
 }
 
 // review is one round's check of the deadlines of all logs.
@@ -294,8 +295,8 @@ func (l *Log) firstRecordFrom(offset model.Offset) (v view, a segmentAges, err e
 }
 
 // hasExpiredTombstones reports whether a log that is compacted below an offset must be compacted again to remove
-// tombstones, whose keys are deleted data too. A tombstone may have to stay for a replica or a reader, so the attempts
-// are half a deadline apart.
+// tombstones, whose keys are deleted data too. The first attempt comes at most max.compaction.lag.ms after the last
+// compaction. A tombstone may have to stay for a replica or a reader, so further attempts are half a deadline apart.
 func (r *review) hasExpiredTombstones(ctx context.Context, x Candidate, cleaned model.Offset) (bool, error) {
 	l := x.Log
 	if cleaned <= l.StartOffset() {
@@ -312,7 +313,11 @@ func (r *review) hasExpiredTombstones(ctx context.Context, x Candidate, cleaned 
 		r.c.tombstones[l] = t
 	}
 	deadline := x.Cleanup.deadline()
-	if r.now < t.cleanedAt+deadline/workShare || r.now < t.seenAt+min(deadline/WaitShare, startGrace.Milliseconds()) {
+	pause := deadline / workShare
+	if t.unexpired && x.Cleanup.MaxLagMs > 0 {
+		pause = min(pause, x.Cleanup.MaxLagMs)
+	}
+	if r.now < t.cleanedAt+pause || r.now < t.seenAt+min(deadline/WaitShare, startGrace.Milliseconds()) {
 		return false, nil
 	}
 	if !t.known {

@@ -37,6 +37,7 @@ type deadlineRig struct {
 
 	policy   Cleanup
 	paused   string
+	awaited  func(model.Offset, time.Time) bool
 	rewrites int // the swaps of segments so far
 }
 
@@ -103,7 +104,7 @@ func (r *deadlineRig) pass(d time.Duration) {
 		for more := true; more; {
 			x := Candidate{
 				Log: r.l, Cleanup: r.policy, Stable: r.l.LastStable(r.l.EndOffset()),
-				Unstable: "a transaction is open", Paused: r.paused,
+				Unstable: "a transaction is open", Paused: r.paused, Awaited: r.awaited,
 			}
 			var err error
 			more, err = r.c.Round(r.t.Context(), slices.Values([]Candidate{x}))
@@ -329,6 +330,31 @@ func TestAQuietLogLosesItsExpiredTombstones(t *testing.T) {
 			if r.rewrites != 2 {
 				r.t.Errorf("%d compactions, want 2", r.rewrites)
 			}
+		})
+	}
+}
+
+func TestTheMaximumLagAlsoAppliesToExpiredTombstones(t *testing.T) {
+	p := neverDirty()
+	p.MaxLagMs = time.Second.Milliseconds()
+	p.DeleteRetentionMs = (3 * testRound).Milliseconds()
+	for _, isAwaited := range []bool{false, true} {
+		withDeadline(t, p, func(r *deadlineRig) {
+			r.awaited = func(model.Offset, time.Time) bool { return isAwaited }
+			r.write(kv{secret, "v"}, kv{secret, ""}, kv{"b", "kept"})
+			r.pass(3 * testRound)
+			wantRecords(r.t, r.l, "1 "+secret+" deleted", "2 b=kept")
+			r.pass(testRound)
+			r.wantSecret(isAwaited)
+
+			// A tombstone that has to stay does not cause a compaction after each lag.
+			r.pass(testDeadline/workShare - testRound)
+			if r.rewrites != 2 {
+				r.t.Errorf("%d compactions, want 2", r.rewrites)
+			}
+			isAwaited = false
+			r.pass(testRound)
+			wantRecords(r.t, r.l, "2 b=kept")
 		})
 	}
 }
