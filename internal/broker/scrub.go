@@ -159,9 +159,16 @@ func (p *Partition) checkRead(log *storage.Log, r *Read, s *Slice) {
 // ReadError wraps err in ErrLost if only an operator can resolve the loss. Corruption that is being
 // repaired is returned unchanged, since a retry will succeed.
 func (p *Partition) ReadError(role *replica.Role, err error) error {
-	if errors.Is(err, storage.ErrCorrupt) && len(role.Replicas) == 1 && !p.Log().Repair().Suspect() &&
-		replica.HasHoles(asReplica{p}) {
-		return fmt.Errorf("%w: %w", ErrLost, err)
+	if !errors.Is(err, storage.ErrCorrupt) || len(role.Replicas) != 1 || p.Log().Repair().Suspect() {
+		return err
 	}
-	return err
+	loss := p.Log().Loss()
+	if loss == nil || len(loss.Holes) == 0 {
+		return err
+	}
+	// The object store may have the records. After a start, that is unknown until the list of its segments is loaded.
+	if c := p.exactChain(); p.Tiered() && (c == nil || loss.Holes[0].From < c.End) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrLost, err)
 }

@@ -1,7 +1,6 @@
 package tiertest
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -85,9 +84,7 @@ func (c *Cluster) Consume(topic string, partition int32, offset int64, n int) []
 	var records []*kgo.Record
 	for len(records) < n {
 		fetches := client.PollFetches(ctx)
-		// A partition's only replica responds with CORRUPT_MESSAGE until it has restored a corrupt segment from the
-		// store. franz-go reports that and fetches again, so records that stay lost end in the context's error.
-		if err := fetches.Err(); err != nil && !errors.Is(err, kerr.CorruptMessage) {
+		if err := fetches.Err(); err != nil {
 			c.T.Fatalf("after %d of %d records of %s: %v", len(records), n, topic, err)
 		}
 		records = append(records, fetches.Records()...)
