@@ -106,18 +106,26 @@ func (m *Marker) Run(ctx context.Context) error {
 }
 
 // Conditions reports a store that is refused. It does no I/O.
-func (m *Marker) Conditions() []finding.Finding {
+func (m *Marker) Conditions() (found []finding.Finding) {
 	r := m.refused.Load()
 	if r == nil {
 		return nil
 	}
-	kind := condition.BackupFailing
-	if len(controller.TieredTopics(m.cfg.Broker.Image())) > 0 {
-		kind = condition.UploadsStalled
+	report := func(kind finding.Kind, what string) {
+		c := condition.New(kind, what)
+		c.Fix = r.fix
+		found = append(found, c)
 	}
-	c := condition.New(kind, r.cause)
-	c.Fix = r.fix
-	return []finding.Finding{c}
+	if len(controller.TieredTopics(m.cfg.Broker.Image())) > 0 {
+		report(condition.UploadsStalled, r.cause)
+	}
+	// Backups have an alert of their own, which must fire also in a cluster with tiered topics.
+	if m.cfg.Broker.Settings().Long(config.OttlaBackupIntervalMs) > 0 {
+		report(condition.BackupFailing, "scheduled backups are failing: "+r.cause)
+	} else if found == nil {
+		report(condition.BackupFailing, r.cause)
+	}
+	return found
 }
 
 // checkRecently is check, except that for a bucket it relies on the last result, which Run keeps fresh. A bucket cannot

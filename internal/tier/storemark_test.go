@@ -54,6 +54,24 @@ func (u uploads) expectRefusal(localStart int64) {
 	}
 }
 
+func TestARefusedStoreFailsTheScheduleOfBackups(t *testing.T) {
+	for interval, want := range map[string]float64{"0": 0, "3600000": 1} {
+		props := tiertest.Props{"ottla.backup.interval.ms": interval, "ottla.backup.omit": "secrets"}
+		withUploads(t, 1, props, nil, func(t *testing.T, u uploads) {
+			u.Produce("t", 0, 0, 50)
+			u.drained()
+			u.unmount()
+			bubble.Elapse(time.Minute)
+			if got := u.gauge("ottla_node_conditions", "backup_failing"); got != want {
+				t.Errorf("with an interval of %s ms, backup_failing is %v", interval, got)
+			}
+			if u.gauge("ottla_node_conditions", "uploads_stalled") == 0 {
+				t.Error("health does not report the uploads")
+			}
+		})
+	}
+}
+
 func TestAStoreWithoutTheMarkerIsRefused(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		withUploads(t, 1, nil, nil, func(t *testing.T, u uploads) {
