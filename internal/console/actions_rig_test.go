@@ -70,6 +70,13 @@ func newDesk(t *testing.T) *desk {
 		"ottla.rebalance.load.enable":               "false",
 		"ottla.rebalance.load.leader.delay.ms":      "60000",
 	})
+	// Broker 2 learns of each change a little later, so the page after a change could read the state before it.
+	c.Net.SetDelay(func(from, to string) time.Duration {
+		if from == "n1" && to == "n2" {
+			return 5 * time.Millisecond
+		}
+		return 0
+	})
 	c.Start(c.Add(2, memcluster.Broker))
 	d := &desk{t: t, cluster: c, kafka: c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))}
 	d.admin = admin.New(d.kafka, admin.Options{})

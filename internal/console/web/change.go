@@ -10,8 +10,10 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // Change is a change of the cluster in up to three steps: a form, a preview, and the change itself.
@@ -30,6 +32,10 @@ type Change struct {
 
 // lacksSecrets is a field in the form that a preview carries. It marks a form without its Action.Secrets.
 const lacksSecrets = "_secrets"
+
+// propagationTime is the pause after a change. The broker that has responded knows the change, but the next page may read
+// from another broker, which learns of it a few milliseconds later. That page would lack the change, and be cached.
+const propagationTime = 50 * time.Millisecond
 
 // The reasons why a confirmation has changed nothing.
 var (
@@ -196,6 +202,7 @@ func (c Change) objection(r *Request, previewed *Plan, typed string) error {
 // run applies an action, audits it, and stores its result. The caller has the entry's turn.
 func (k *kept) run(r *Request, a Action) {
 	err := recovered(func() error { return a.Apply(r) }) // after a panic, too, the plan must not run again
+	_ = retry.Sleep(r.Ctx, propagationTime)              // the result stands, also if the request has ended
 	r.Forget()                                           // also after an error, because a part may have been applied
 	line := a.Title
 	if a.Command != "" && !a.Private {
