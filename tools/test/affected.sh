@@ -46,7 +46,9 @@ platforms   release/|go\.mod|.*_(darwin|other)\.go$
 packages    release/|README\.md|docs/users/(installing|embedding)\.md|go\.mod|internal/sys/build/
 rest        internal/(iceberg|registry|console|restproxy|host)/|test$|tools/test/|\.ci/
 lint        .*\.(go|js|mjs|py)$|tools/|\.golangci\.yml
-race        internal/(node|storage|broker|coord|metadata|tier|standby|worker|registry|console|restproxy)/|connect/
+racenode    internal/(node|storage|broker|coord|metadata|tier|standby)/|go\.mod
+raceconn    internal/worker/|connect/|go\.mod
+racehost    internal/(registry|console|restproxy|client/(fetch|statetopic)|engine/runtime|sql/(pgwire|runner))/|go\.mod
 racecli     internal/cli/
 racesql     internal/(sql|engine)/|streams/
 racerest    internal/(client|host|iceberg|security|sys)/

@@ -48,7 +48,9 @@ platforms  |alone |19|the release files of all platforms
 packages   |alone | 5|the installation of the archive, the .deb and the Go module
 rest       |shared|30|all other packages
 lint       |step  | 2|the formatters and linters
-race       |step  |35|the race detector on the concurrent packages
+racenode   |step  |18|the race detector on the concurrent packages of a node
+raceconn   |step  |12|the race detector on the connectors and their worker
+racehost   |step  |12|the race detector on the concurrent packages of the other services
 racecli    |step  |21|the race detector on the command line
 racesql    |step  | 5|the race detector on SQL and the stream engine
 racerest   |step  |22|the race detector on the other packages

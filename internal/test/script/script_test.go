@@ -17,7 +17,7 @@ const root = "../../.."
 
 // basicTools are the only programs of the host that the script finds in these tests, so that the
 // result does not depend on what else is installed.
-const basicTools = "awk bash cat cksum cp cut date diff dirname echo env find getconf git grep head ls mkdir " +
+const basicTools = "awk bash cat cksum cp cut date diff dirname echo env find flock getconf git grep head ls mkdir " +
 	"mktemp mv rm sed sleep sort tail tee timeout touch uniq xargs"
 
 // stubbedPrograms succeed and do nothing, unless a test replaces them.
@@ -27,7 +27,7 @@ const stubbedPrograms = "chromium gcc ip kcat krb5kdc mariadb-install-db mariadb
 // stubbedGo builds an empty program, whose build ID ends with $CODE.
 const stubbedGo = `case "$1 $2" in
 	"build "*) while [ "$1" != -o ]; do shift; done; : >"$2" ;;
-	"list ./...") cat "$HOME/packages" ;;
+	"list ./"*) cat "$HOME/packages" ;;
 	"list -e") if [ "$3" = -find ]; then cat "$HOME/packages"; else cat "$HOME/imports"; fi ;;
 	"tool buildid") echo "inputs/${CODE:-code}" ;;
 	esac`
