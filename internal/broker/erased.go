@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/erased"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/erasure"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/storage"
@@ -32,7 +33,7 @@ func (p *Partition) Erased() erased.Set { return p.Topic.Settings().erased[p.Ind
 // AddErasure commits an erasure to the metadata. It checks no ACL, and does not wait for the brokers to apply it.
 func (b *Broker) AddErasure(ctx context.Context, e erasure.Erasure) error {
 	var result erasure.AddResult
-	if err := b.askController(ctx, erasure.AddTag, e, &result); err != nil || result.Code == 0 {
+	if err := b.askController(ctx, ottlatag.AddErasure, e, &result); err != nil || result.Code == 0 {
 		return err
 	}
 	return operation.Errorf(kerr.TypedErrorForCode(result.Code), "%s", result.Message)

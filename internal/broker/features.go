@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/succession"
@@ -57,7 +58,7 @@ func (b *Broker) resolveTxns(coordinator model.TopicPartition, req *txn.Resolve,
 
 // endEpoch asks the controller to end a leader epoch. The caller asks again until the metadata has a later epoch.
 func (b *Broker) endEpoch(ctx context.Context, req succession.Request) {
-	_ = b.askController(ctx, succession.RequestTag, req, &struct{}{})
+	_ = b.askController(ctx, ottlatag.Succession, req, &struct{}{})
 }
 
 // cluster implements replica.Cluster and repair.Peers.

@@ -12,8 +12,8 @@ import (
 	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/sys/iolock"
 )
 
@@ -86,7 +86,7 @@ func (f *fetcher) negotiatePipeline(ctx context.Context) (bool, error) {
 	}
 	accepted := false
 	resp.(*kmsg.FetchResponse).UnknownTags.Each(func(tag uint32, _ []byte) {
-		accepted = accepted || tag == feature.FetchPipelineTag
+		accepted = accepted || tag == ottlatag.FetchPipeline
 	})
 	return accepted, nil
 }
@@ -96,7 +96,7 @@ func (f *fetcher) pipelineRequest(acks []byte) *kmsg.FetchRequest {
 	req := f.emptyRequest()
 	req.SetVersion(replica.FetchVersion)
 	req.SessionEpoch = noSession
-	req.UnknownTags.Set(feature.FetchPipelineTag, acks)
+	req.UnknownTags.Set(ottlatag.FetchPipeline, acks)
 	return req
 }
 

@@ -4,8 +4,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 )
 
 // A follower of 5,000 partitions, of which three get records, should not list all 5,000 in every Fetch request. With a
@@ -56,7 +56,7 @@ func (f *fetcher) emptyRequest() *kmsg.FetchRequest {
 	// Tell the leader not to wait for this follower: its disk is impaired (logdir_impaired.go), or the controller keeps
 	// it out of the ISRs because of a broken link (unreachable.go).
 	if f.impaired() || f.b.probes.cutOff.Load() {
-		req.UnknownTags.Set(feature.ImpairedFollowerTag, nil)
+		req.UnknownTags.Set(ottlatag.ImpairedFollower, nil)
 	}
 	return req
 }

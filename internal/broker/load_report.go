@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/security/acl"
@@ -91,7 +92,7 @@ func (b *Broker) describeLoad(
 	const limit = 5 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	switch err := b.askController(ctx, balance.LoadTag, req, &view); {
+	switch err := b.askController(ctx, ottlatag.LoadView, req, &view); {
 	case errors.Is(err, ErrOldController):
 		return view, operation.Errorf(kerr.UnsupportedVersion, "the active controller runs Apache Kafka")
 	case err != nil:

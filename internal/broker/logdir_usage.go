@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/defaults"
@@ -28,7 +29,7 @@ func (b *Broker) ReportDisks(ctx context.Context, withSizes bool) (orders balanc
 	defer cancel()
 	report := b.MeasureDisks(withSizes)
 	report.Sample = b.load.unsent.Swap(nil)
-	if err := b.askController(ctx, balance.ReportTag, report, &orders); err != nil {
+	if err := b.askController(ctx, ottlatag.DiskReport, report, &orders); err != nil {
 		// Failed heartbeats already warn of a lost controller.
 		b.cfg.Log.Debug("cannot report the disk usage to the controller", "error", err)
 	}

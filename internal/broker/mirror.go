@@ -7,6 +7,7 @@ import (
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
@@ -25,7 +26,7 @@ import (
 // call returns, this broker's image may not show the change yet.
 func (b *Broker) ChangeMirror(ctx context.Context, change mirror.Change) error {
 	var result mirror.ChangeResult
-	if err := b.askController(ctx, mirror.ChangeTag, change, &result); err != nil {
+	if err := b.askController(ctx, ottlatag.MirrorChange, change, &result); err != nil {
 		return err
 	}
 	if result.Code != 0 {

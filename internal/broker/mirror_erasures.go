@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/copies"
 	"ottla.dev/ottla/internal/metadata/erasure"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -41,7 +42,7 @@ func (p *Partition) EpochHistory(current model.Epoch) *copies.History {
 // ChangeCopies asks the controller to store a standby's report, or to forget a standby. It checks no ACL.
 func (b *Broker) ChangeCopies(ctx context.Context, change copies.Change) error {
 	var result erasure.AddResult
-	if err := b.askController(ctx, copies.ChangeTag, change, &result); err != nil || result.Code == 0 {
+	if err := b.askController(ctx, ottlatag.CopiesChange, change, &result); err != nil || result.Code == 0 {
 		return err
 	}
 	return &operation.Error{Code: result.Code, Message: result.Message}

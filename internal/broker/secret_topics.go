@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -64,7 +65,7 @@ func (b *Broker) markSecretTopic(
 	}
 	who := caller.Identity()
 	change := secrettopic.Change{Request: req, Principal: who.Principal.String(), Groups: who.Groups.Names()}
-	if err := b.askController(ctx, secrettopic.MarkTag, change, &isStated); err != nil {
+	if err := b.askController(ctx, ottlatag.MarkSecret, change, &isStated); err != nil {
 		return false, err
 	}
 	_ = catchUp(ctx) // so that the mark applies here before the service writes a password

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/stale"
 	"ottla.dev/ottla/internal/security/acl"
@@ -55,5 +56,5 @@ func (b *Broker) changeStaleMarks(
 	}
 	ctx, cancel := context.WithTimeout(ctx, staleChangeTimeout)
 	defer cancel()
-	return none, b.askController(ctx, stale.ChangeTag, changes, new(struct{}))
+	return none, b.askController(ctx, ottlatag.StaleChange, changes, new(struct{}))
 }

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
@@ -105,7 +106,7 @@ func coordinatesCompaction(img *image.Image, id model.NodeID) bool {
 	return img.BrokerHas(id, feature.Compaction)
 }
 
-// cleanedQuery returns the value of feature.CleanedOffsetTag in a request: the topic ID and the partition epoch. A
+// cleanedQuery returns the value of ottlatag.CleanedOffset in a request: the topic ID and the partition epoch. A
 // replica responds only if it has the same ID and epoch, so a broker with stale metadata cannot overlook a replica that
 // has been added.
 func (p *Partition) cleanedQuery(role *replica.Role) []byte {
@@ -121,7 +122,7 @@ func (p *Partition) cleanedRequest(role *replica.Role) kmsg.Request {
 	part.Partition = p.Index
 	part.CurrentLeaderEpoch = int32(role.Epoch)
 	part.LeaderEpoch = int32(role.Epoch)
-	part.UnknownTags.Set(feature.CleanedOffsetTag, p.cleanedQuery(role))
+	part.UnknownTags.Set(ottlatag.CleanedOffset, p.cleanedQuery(role))
 	topic := kmsg.NewOffsetForLeaderEpochRequestTopic()
 	topic.Topic = p.Topic.Name
 	topic.Partitions = append(topic.Partitions, part)
@@ -141,7 +142,7 @@ func (p *Partition) ReportCleanedOffset(request, response *kmsg.Tags) bool {
 	if query == nil || log == nil || role.Dead != nil || !bytes.Equal(query, p.cleanedQuery(role)) {
 		return false
 	}
-	response.Set(feature.CleanedOffsetTag, binary.BigEndian.AppendUint64(nil, uint64(log.CleanedOffset())))
+	response.Set(ottlatag.CleanedOffset, binary.BigEndian.AppendUint64(nil, uint64(log.CleanedOffset())))
 	return true
 }
 
@@ -158,10 +159,10 @@ func cleanedOffsetOf(resp *kmsg.OffsetForLeaderEpochResponse) model.Offset {
 	return model.Offset(binary.BigEndian.Uint64(value))
 }
 
-// cleanedTag returns the value of feature.CleanedOffsetTag, or nil.
+// cleanedTag returns the value of ottlatag.CleanedOffset, or nil.
 func cleanedTag(tags *kmsg.Tags) (value []byte) {
 	tags.Each(func(tag uint32, v []byte) {
-		if tag == feature.CleanedOffsetTag {
+		if tag == ottlatag.CleanedOffset {
 			value = v
 		}
 	})

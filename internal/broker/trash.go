@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/storage"
@@ -300,6 +301,6 @@ func (t *Trash) Hold(topic model.UUID, held bool) {
 
 // Change sends a change of a deleted topic's entry to the controller.
 func (t *Trash) Change(ctx context.Context, change trash.Change) (result trash.ChangeResult, err error) {
-	err = t.host.askController(ctx, trash.ChangeTag, change, &result)
+	err = t.host.askController(ctx, ottlatag.TrashChange, change, &result)
 	return result, err
 }

@@ -19,8 +19,8 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/wire"
-	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
@@ -238,7 +238,7 @@ func TestRolesThatAreAssignedChangeOnOpenConnections(t *testing.T) {
 
 		// Only a super user can name the groups of its connection.
 		claim := &kmsg.ApiVersionsRequest{ClientSoftwareName: "test", ClientSoftwareVersion: "1"}
-		claim.UnknownTags.Set(link.GroupsTag, []byte("eng"))
+		claim.UnknownTags.Set(ottlatag.OAuthGroups, []byte("eng"))
 		do[*kmsg.ApiVersionsResponse](alice, claim, 3)
 		c.expect("write after naming a group", alice.writeEng(), kerr.TopicAuthorizationFailed)
 		for _, kind := range []string{"Group", "Group:a"} {

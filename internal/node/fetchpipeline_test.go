@@ -14,8 +14,8 @@ import (
 
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -246,6 +246,6 @@ func TestReauthenticationDoesNotWaitBehindAPipeline(t *testing.T) {
 func pipelineRequest(acks []byte) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaState.ID = 2
-	req.UnknownTags.Set(feature.FetchPipelineTag, acks)
+	req.UnknownTags.Set(ottlatag.FetchPipeline, acks)
 	return req
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/history"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -34,7 +35,7 @@ func (n *Node) endRehearsal(ctx context.Context, _ operation.Caller, _ struct{})
 	}
 	ctx, cancel := context.WithTimeout(ctx, endRehearsalTimeout)
 	defer cancel()
-	if err := n.tellController(ctx, history.EndRehearsalTag, nil); err != nil {
+	if err := n.tellController(ctx, ottlatag.EndRehearsal, nil); err != nil {
 		return false, err
 	}
 	n.log(nodeLogger).Info("the rehearsal has ended; connectors and backups start")

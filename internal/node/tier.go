@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/erased"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/erasure"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -209,7 +210,7 @@ func (n *Node) newStoreServices(unchecked objstore.Store, location config.Store)
 // changeStoreMark implements tier.MarkerConfig.Change.
 func (n *Node) changeStoreMark(ctx context.Context, change storemark.Change) error {
 	value, _ := json.Marshal(change) // strings cannot fail to encode
-	return n.tellController(ctx, storemark.ChangeTag, value)
+	return n.tellController(ctx, ottlatag.StoreMarkChange, value)
 }
 
 // runStoreLocked runs the current storeServices, once their predecessors have ended.

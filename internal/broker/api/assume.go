@@ -10,11 +10,12 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// assume handles feature.AssumeTag in an ApiVersions request, with which a super user switches its connection to
+// assume handles ottlatag.Assume in an ApiVersions request, with which a super user switches its connection to
 // another principal and client address.
 //
 // The web console needs this. Say User:app logs in to it with a client certificate. The brokers should apply the ACLs
@@ -23,7 +24,7 @@ import (
 func (c call) assume(req *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsResponse) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
 		p, known := c.Conn().State.(*peer)
-		if tag != feature.AssumeTag || !known || c.sender != nil {
+		if tag != ottlatag.Assume || !known || c.sender != nil {
 			return
 		}
 		who, host, ok := feature.ParseAssume(value)
@@ -56,16 +57,16 @@ func (c call) assume(req *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsRespons
 			*p = next
 			// Confirm the switch. A broker that does not know the tag ignores it, and the console must not go on with a
 			// connection that still has all rights.
-			resp.UnknownTags.Set(feature.AssumeTag, nil)
+			resp.UnknownTags.Set(ottlatag.Assume, nil)
 		}
 	})
 }
 
-// assumedGroups returns the groups that accompany feature.AssumeTag.
+// assumedGroups returns the groups that accompany ottlatag.Assume.
 func assumedGroups(req *kmsg.ApiVersionsRequest) (groups *acl.TokenGroups, ok bool) {
 	ok = true
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == link.GroupsTag {
+		if tag == ottlatag.OAuthGroups {
 			groups, ok = link.ParseGroups(value)
 		}
 	})

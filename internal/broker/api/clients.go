@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/activity"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sys/ptr"
@@ -118,7 +119,7 @@ func (s *Server) isBroker(c *wire.Conn, clientID string) bool {
 // addActivity adds the broker's activity.Report to the tagged fields of a response, and reports whether the request has
 // asked for it. The caller must have authorized the request.
 func (c call) addActivity(request, response *kmsg.Tags) bool {
-	if c.s.cfg.Activity == nil || !tagged(request, activity.Tag, activity.Ask) {
+	if c.s.cfg.Activity == nil || !tagged(request, ottlatag.Activity, activity.Ask) {
 		return false
 	}
 	report := c.s.cfg.Activity.Report()
@@ -132,6 +133,6 @@ func (c call) addActivity(request, response *kmsg.Tags) bool {
 	if err != nil {
 		return false
 	}
-	response.Set(activity.Tag, text)
+	response.Set(ottlatag.Activity, text)
 	return true
 }

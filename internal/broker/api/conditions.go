@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 )
 
 // A condition is a problem that a node has detected itself, such as a full disk. Kafka's protocol has no request for
@@ -17,7 +18,7 @@ import (
 // Clients usually cannot reach dedicated controllers. A broker therefore also collects the controllers' reports on
 // request, with the same field in DescribeCluster. It does the same for a broker that a client cannot reach.
 
-// Conditions provides the reports for feature.ConditionsTag. Package node/health implements it.
+// Conditions provides the reports for ottlatag.Conditions. Package node/health implements it.
 type Conditions interface {
 	// Report returns this node's conditions. It never blocks.
 	Report() condition.Report
@@ -40,9 +41,9 @@ func (c call) addConditions(request, response *kmsg.Tags) bool {
 	switch {
 	case source == nil:
 		return false
-	case tagged(request, feature.ConditionsTag, feature.OfNode):
+	case tagged(request, ottlatag.Conditions, feature.OfNode):
 		reports = append(reports, source.Report())
-	case tagged(request, feature.ConditionsTag, feature.OfControllers) && !c.s.cfg.OnController:
+	case tagged(request, ottlatag.Conditions, feature.OfControllers) && !c.s.cfg.OnController:
 		reports = source.ControllerReports(c.s.ctx)
 	case brokers != nil && c.s.cfg.OnController:
 		reports = source.KnownReports(brokers)
@@ -56,14 +57,14 @@ func (c call) addConditions(request, response *kmsg.Tags) bool {
 	if err != nil {
 		return false
 	}
-	response.Set(feature.ConditionsTag, text)
+	response.Set(ottlatag.Conditions, text)
 	return true
 }
 
-// conditionsField returns the value of feature.ConditionsTag, or nil.
+// conditionsField returns the value of ottlatag.Conditions, or nil.
 func conditionsField(tags *kmsg.Tags) (value []byte) {
 	tags.Each(func(tag uint32, v []byte) {
-		if tag == feature.ConditionsTag {
+		if tag == ottlatag.Conditions {
 			value = v
 		}
 	})

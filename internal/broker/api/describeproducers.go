@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/broker/api/codec"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/opentxn"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/storage"
@@ -79,7 +80,7 @@ func (c call) describeProducers() {
 // countProducers adds the requested partitions to resp, and returns them in the same order.
 func (c call) countProducers(resp *kmsg.DescribeProducersResponse) (all []describedPartition) {
 	req := c.msg.(*kmsg.DescribeProducersRequest)
-	onlyOpen := tagged(&req.UnknownTags, opentxn.Tag, opentxn.Only)
+	onlyOpen := tagged(&req.UnknownTags, ottlatag.OpenTransactions, opentxn.Only)
 	img := c.image()
 	for _, rt := range req.Topics {
 		results := make([]kmsg.DescribeProducersResponseTopicPartition, len(rt.Partitions))

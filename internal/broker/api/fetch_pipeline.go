@@ -12,8 +12,8 @@ import (
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/security/acl"
 )
 
@@ -100,7 +100,7 @@ func newPipeline(s *Server) *pipeline {
 
 var errPipelineDenied = errors.New("the follower's ClusterAction permission was revoked")
 
-// pipelined handles a request with feature.FetchPipelineTag. It returns false if the request must be served
+// pipelined handles a request with ottlatag.FetchPipeline. It returns false if the request must be served
 // as an ordinary one, which shows the follower that it cannot have a pipeline.
 func (f *fetch) pipelined() bool {
 	who, ok := f.r.Conn().State.(*peer)
@@ -118,7 +118,7 @@ func (f *fetch) pipelined() bool {
 		go newPipelineSender(who.pipeline).run(c.Conn().Done())
 		f.release()
 		accepted := kmsg.NewPtrFetchResponse()
-		accepted.UnknownTags.Set(feature.FetchPipelineTag, nil)
+		accepted.UnknownTags.Set(ottlatag.FetchPipeline, nil)
 		c.reply(accepted)
 	case !allowed:
 		f.release()

@@ -11,8 +11,8 @@ import (
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/destructive"
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 )
 
 const idlePartitions = 50
@@ -32,7 +32,7 @@ func withIdleFollower(t *testing.T, run func(*testing.T, *idleFollower)) {
 		f.req.ReplicaState.ID = 2
 		f.req.ReplicaState.Epoch = 7
 		f.req.MaxWaitMillis = 500
-		f.req.UnknownTags.Set(feature.FetchPipelineTag, nil)
+		f.req.UnknownTags.Set(ottlatag.FetchPipeline, nil)
 		f.request(f.req)
 
 		f.req.Topics = []kmsg.FetchRequestTopic{{TopicID: fixtureTopic}}
@@ -49,7 +49,7 @@ func withIdleFollower(t *testing.T, run func(*testing.T, *idleFollower)) {
 		f.produce()
 		f.round()
 		ack := replication.Ack{Partition: f.first.ID(), Durable: 1}
-		f.req.UnknownTags.Set(feature.FetchPipelineTag, ack.AppendTo(nil))
+		f.req.UnknownTags.Set(ottlatag.FetchPipeline, ack.AppendTo(nil))
 		f.settle()
 		run(t, f)
 	})
@@ -88,7 +88,7 @@ func (f *idleFollower) round() (news []kmsg.FetchResponseTopicPartition, visits 
 	count()
 	<-done
 	f.req.Topics = nil
-	f.req.UnknownTags.Set(feature.FetchPipelineTag, nil)
+	f.req.UnknownTags.Set(ottlatag.FetchPipeline, nil)
 	for _, topic := range resp.(*kmsg.FetchResponse).Topics {
 		news = append(news, topic.Partitions...)
 	}
@@ -115,7 +115,7 @@ func TestAPipelineVisitsOnlyTheActivePartitions(t *testing.T) {
 		f.settle()
 		f.wantVisits(1) // until the acknowledgement
 		ack := replication.Ack{Partition: f.first.ID(), Durable: 2}
-		f.req.UnknownTags.Set(feature.FetchPipelineTag, ack.AppendTo(nil))
+		f.req.UnknownTags.Set(ottlatag.FetchPipeline, ack.AppendTo(nil))
 		f.settle()
 		f.wantVisits(0)
 

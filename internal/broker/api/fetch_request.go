@@ -9,8 +9,8 @@ import (
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/broker/api/codec"
 	"ottla.dev/ottla/internal/broker/replication"
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 )
 
 // This file decodes Fetch requests. It does so by hand, into pooled slices, because consumers and followers send them
@@ -22,8 +22,8 @@ import (
 type fetchRequest struct {
 	replica      model.NodeID
 	broker       model.BrokerEpoch // the follower's broker epoch, or -1 if not specified
-	impaired     bool              // the follower's disk is full or has just recovered (feature.ImpairedFollowerTag)
-	pipelined    bool              // the follower wants to keep several requests in flight (feature.FetchPipelineTag)
+	impaired     bool              // the follower's disk is full or has just recovered (ottlatag.ImpairedFollower)
+	pipelined    bool              // the follower wants to keep several requests in flight (ottlatag.FetchPipeline)
 	acks         []byte            // the value of that tag: encoded replication.Acks
 	maxWait      time.Duration
 	minBytes     int32
@@ -171,9 +171,9 @@ func (q *fetchRequest) parseTag(tag uint32, body *codec.Reader, version int16) {
 		body.FailIf(version < 15)
 		q.replica = id
 		q.broker = epoch
-	case feature.ImpairedFollowerTag:
+	case ottlatag.ImpairedFollower:
 		q.impaired = true
-	case feature.FetchPipelineTag:
+	case ottlatag.FetchPipeline:
 		q.pipelined = version >= 15 // a pipeline needs topic IDs and the replica state
 		q.acks = body.Rest()
 		body.FailIf(len(q.acks)%replication.AckSize != 0)

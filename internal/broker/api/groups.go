@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker/api/codec"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/rebalance"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
@@ -361,12 +362,12 @@ func (c call) describeGroups() {
 	for _, group := range rejected {
 		failed(group, denied(acl.Group).Code)
 	}
-	wantsAwaited := tagged(&req.UnknownTags, rebalance.Tag, rebalance.Ask)
+	wantsAwaited := tagged(&req.UnknownTags, ottlatag.Rebalance, rebalance.Ask)
 	c.gather(len(requested), func(i int) (string, kmsg.Request) {
 		one := kmsg.NewPtrDescribeGroupsRequest()
 		one.SetVersion(c.Version)
 		if wantsAwaited {
-			one.UnknownTags.Set(rebalance.Tag, []byte(rebalance.Ask))
+			one.UnknownTags.Set(ottlatag.Rebalance, []byte(rebalance.Ask))
 		}
 		one.Groups = requested[i : i+1]
 		return requested[i], one

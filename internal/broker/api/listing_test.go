@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/opentxn"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -111,7 +112,7 @@ func TestDescribeProducersReturnsWhatFitsAndOpenTransactionsOnRequest(t *testing
 	}
 	w.awaitListingsReleased()
 
-	req.UnknownTags.Set(opentxn.Tag, []byte(opentxn.Only))
+	req.UnknownTags.Set(ottlatag.OpenTransactions, []byte(opentxn.Only))
 	open := w.request(req).(*kmsg.DescribeProducersResponse).Topics[0].Partitions[1].ActiveProducers
 	if len(open) != 1 || open[0].ProducerID != inTxn || open[0].CurrentTxnStartOffset != inTxn {
 		t.Errorf("the open transactions are %+v", open)

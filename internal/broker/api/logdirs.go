@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/security/acl"
 )
 
@@ -16,7 +17,7 @@ import (
 // served locally, so a tool sends them to each broker.
 //
 // Ottla's tools extend both with tagged fields. DescribeLogDirs can also report which replicas have lost records to
-// corruption (feature.IntegrityTag), or return the node's problems instead (conditions.go). With feature.AcceptLossTag,
+// corruption (ottlatag.Integrity), or return the node's problems instead (conditions.go). With ottlatag.AcceptLoss,
 // AlterReplicaLogDirs moves nothing, but gives up a replica's lost records so that the replica can lead again.
 
 // alterReplicaLogDirs handles AlterReplicaLogDirs (key 34, versions 1 and 2, KIP-113), which moves
@@ -54,7 +55,7 @@ func (c call) alterReplicaLogDirs() {
 		p := kmsg.NewAlterReplicaLogDirsResponseTopicPartition()
 		p.Partition = tp.Partition
 		p.ErrorCode = denied(acl.Cluster).Code
-		if may && tagged(&req.UnknownTags, feature.AcceptLossTag, feature.AcceptLoss) {
+		if may && tagged(&req.UnknownTags, ottlatag.AcceptLoss, feature.AcceptLoss) {
 			p.ErrorCode = code(c.s.cfg.Broker.AcceptLoss(tp, c.principal().String()))
 		} else if may {
 			p.ErrorCode = code(c.s.cfg.Broker.MoveReplica(tp, dirs[tp]))
@@ -89,7 +90,7 @@ func (c call) describeLogDirs() {
 	all := req.Topics == nil
 	want := func(tp model.TopicPartition) bool { return all || wanted[tp] }
 	dirs := c.s.cfg.Broker.DescribeLogDirs(want)
-	if tagged(&req.UnknownTags, feature.IntegrityTag, "") {
+	if tagged(&req.UnknownTags, ottlatag.Integrity, "") {
 		dirs = append(dirs, c.missingDir(want)...)
 	}
 	for _, f := range dirs {
@@ -112,7 +113,7 @@ func (c call) describeLogDirs() {
 			p.Size = r.Size
 			p.OffsetLag = int64(r.Lag)
 			p.IsFuture = r.Future
-			if !r.Future && tagged(&req.UnknownTags, feature.IntegrityTag, "") {
+			if !r.Future && tagged(&req.UnknownTags, ottlatag.Integrity, "") {
 				c.addIntegrity(&p.UnknownTags, r.TopicPartition, all)
 			}
 			t := &d.Topics[len(d.Topics)-1]
@@ -121,9 +122,9 @@ func (c call) describeLogDirs() {
 		resp.Dirs = append(resp.Dirs, d)
 	}
 	// The metadata log is not among the replicas, so its corrupt files are reported at the top level.
-	if find := c.s.cfg.MetadataQuarantine; find != nil && all && tagged(&req.UnknownTags, feature.IntegrityTag, "") {
+	if find := c.s.cfg.MetadataQuarantine; find != nil && all && tagged(&req.UnknownTags, ottlatag.Integrity, "") {
 		if dir := find(); dir != "" {
-			resp.UnknownTags.Set(feature.IntegrityTag, []byte(dir))
+			resp.UnknownTags.Set(ottlatag.Integrity, []byte(dir))
 		}
 	}
 	c.reply(resp)
@@ -151,7 +152,7 @@ func (c call) addIntegrity(tags *kmsg.Tags, tp model.TopicPartition, onlyAffecte
 		return
 	}
 	if text, err := json.Marshal(in); err == nil {
-		tags.Set(feature.IntegrityTag, text)
+		tags.Set(ottlatag.Integrity, text)
 	}
 }
 

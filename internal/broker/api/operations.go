@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/security/acl"
 )
@@ -32,7 +32,7 @@ func (c call) serveOperation(req *kmsg.DescribeClusterRequest, resp *kmsg.Descri
 	who := c
 	who.sender = &sender{peer: c.peer(), host: c.host()}
 	go func() {
-		resp.UnknownTags.Set(feature.OperationTag, c.s.cfg.Operations.Serve(c.s.ctx, caller{who}, value))
+		resp.UnknownTags.Set(ottlatag.Operation, c.s.cfg.Operations.Serve(c.s.ctx, caller{who}, value))
 		c.reply(resp)
 	}()
 	return true

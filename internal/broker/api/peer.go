@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker/api/codec"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/security/acl"
@@ -99,7 +100,7 @@ func parseSender(principal, address []byte) (s *sender, ok bool) {
 	who := model.Principal{Type: strings.Clone(r.Text()), Name: strings.Clone(r.Text())}
 	s = &sender{peer: newPeer(who, r.Int8() != 0)}
 	r.Tags(func(tag uint32, body *codec.Reader) {
-		if tag == link.GroupsTag {
+		if tag == ottlatag.OAuthGroups {
 			groups, valid := link.ParseGroups(body.Rest())
 			body.FailIf(!valid)
 			s.groups = groups

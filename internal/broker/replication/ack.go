@@ -11,7 +11,7 @@ import (
 // separates the two meanings: the leader keeps sending, say up to offset 300, while the follower reports in an Ack that
 // its disk has reached offset 200.
 //
-// The Acks of a request are concatenated in a tagged field of Fetch (feature.FetchPipelineTag). They have a fixed size,
+// The Acks of a request are concatenated in a tagged field of Fetch (ottlatag.FetchPipeline). They have a fixed size,
 // so the field needs no count. Package broker encodes them, and package api decodes them.
 
 // Ack is a follower's report on one partition of a fetch pipeline.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/rebalance"
 )
 
@@ -18,7 +19,7 @@ func (c *Client) ReadRebalance(ctx context.Context, g *Group) error {
 	defer cancel()
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{g.Group}
-	req.UnknownTags.Set(rebalance.Tag, []byte(rebalance.Ask))
+	req.UnknownTags.Set(ottlatag.Rebalance, []byte(rebalance.Ask))
 	// The client would drop the tag if it routed the request itself.
 	resp, err := req.RequestWith(ctx, c.cl.Broker(int(g.Coordinator)))
 	if err != nil || len(resp.Groups) == 0 {
@@ -26,5 +27,5 @@ func (c *Client) ReadRebalance(ctx context.Context, g *Group) error {
 	}
 	described := resp.Groups[0]
 	err = ResponseError(described.ErrorCode, described.ErrorMessage)
-	return decodeTag(&described.UnknownTags, rebalance.Tag, &g.Rebalance, err)
+	return decodeTag(&described.UnknownTags, ottlatag.Rebalance, &g.Rebalance, err)
 }

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/finding"
 )
@@ -236,18 +237,18 @@ func askControllers(ctx context.Context, broker kmsg.Requestor) (nodes []NodeSta
 	return nodes
 }
 
-// requestReports sends feature.ConditionsTag with a value.
+// requestReports sends ottlatag.Conditions with a value.
 func requestReports(
 	ctx context.Context, to kmsg.Requestor, value string,
 ) (resp *kmsg.DescribeLogDirsResponse, reports []condition.Report, err error) {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // no partitions
-	req.UnknownTags.Set(feature.ConditionsTag, []byte(value))
+	req.UnknownTags.Set(ottlatag.Conditions, []byte(value))
 	resp, err = req.RequestWith(ctx, to)
 	if err != nil {
 		return nil, nil, err
 	}
-	err = decodeTag(&resp.UnknownTags, feature.ConditionsTag, &reports, nil)
+	err = decodeTag(&resp.UnknownTags, ottlatag.Conditions, &reports, nil)
 	return resp, reports, cmp.Or(kerr.ErrorForCode(resp.ErrorCode), err)
 }
 

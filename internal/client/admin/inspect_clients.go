@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/activity"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -105,13 +106,13 @@ func (a *ClientActivity) addBroker(id int32, err error) {
 func requestActivity(ctx context.Context, broker kmsg.Requestor) (activity.Report, error) {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // no partitions
-	req.UnknownTags.Set(activity.Tag, []byte(activity.Ask))
+	req.UnknownTags.Set(ottlatag.Activity, []byte(activity.Ask))
 	resp, err := req.RequestWith(ctx, broker)
 	if err != nil {
 		return activity.Report{}, err
 	}
 	var report activity.Report
-	err = decodeTag(&resp.UnknownTags, activity.Tag, &report, errCountsNoClients)
+	err = decodeTag(&resp.UnknownTags, ottlatag.Activity, &report, errCountsNoClients)
 	if err = cmp.Or(kerr.ErrorForCode(resp.ErrorCode), err); err != nil {
 		return activity.Report{}, err
 	}

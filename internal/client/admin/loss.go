@@ -18,9 +18,9 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/integrity"
-	"ottla.dev/ottla/internal/metadata/succession"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -166,7 +166,7 @@ func ReadIntegrity(
 	ctx context.Context, cl *kgo.Client, id int32, only *model.TopicPartition,
 ) (found []Replica, err error) {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
-	req.UnknownTags.Set(feature.IntegrityTag, nil)
+	req.UnknownTags.Set(ottlatag.Integrity, nil)
 	if only != nil {
 		req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: only.Topic, Partitions: []int32{only.Partition}}}
 	}
@@ -178,7 +178,7 @@ func ReadIntegrity(
 		return nil, fmt.Errorf("describing the log directories of broker %d: %w", id, err)
 	}
 	resp.UnknownTags.Each(func(tag uint32, dir []byte) {
-		if tag == feature.IntegrityTag {
+		if tag == ottlatag.Integrity {
 			found = append(found, Replica{
 				Report:         integrity.Report{Quarantine: string(dir)},
 				TopicPartition: model.TopicPartition{Topic: model.MetadataTopic},
@@ -195,7 +195,7 @@ func ReadIntegrity(
 						Broker:         id,
 						dir:            d.Dir,
 					}
-					if tag == feature.IntegrityTag && json.Unmarshal(value, &r.Report) == nil {
+					if tag == ottlatag.Integrity && json.Unmarshal(value, &r.Report) == nil {
 						found = append(found, r)
 					}
 				})
@@ -228,7 +228,7 @@ func partitionMetadata(ctx context.Context, cl *kgo.Client, tp model.TopicPartit
 func makeLeader(ctx context.Context, cl *kgo.Client, r Replica) (int32, error) {
 	if len(r.Lost) > 0 {
 		req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-		req.UnknownTags.Set(feature.AcceptLossTag, []byte(feature.AcceptLoss))
+		req.UnknownTags.Set(ottlatag.AcceptLoss, []byte(feature.AcceptLoss))
 		req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{
 			{
 				Dir:    r.dir,
@@ -271,9 +271,9 @@ func electUnclean(ctx context.Context, cl *kgo.Client, r Replica, replace bool) 
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.ElectionType = int8(kadm.ElectLiveReplica)
 	req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: r.Topic, Partitions: []int32{r.Partition}}}
-	req.UnknownTags.Set(feature.CandidateTag, strconv.AppendInt(nil, int64(r.Broker), 10))
+	req.UnknownTags.Set(ottlatag.Candidate, strconv.AppendInt(nil, int64(r.Broker), 10))
 	if replace {
-		req.UnknownTags.Set(succession.ReplaceTag, nil)
+		req.UnknownTags.Set(ottlatag.ReplaceLeader, nil)
 	}
 	resp, err := req.RequestWith(ctx, cl)
 	if err != nil {

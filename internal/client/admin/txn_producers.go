@@ -11,12 +11,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/opentxn"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/human"
 )
 
 // This file asks the leaders of partitions for their open transactions. It finds the leaders itself, because the Kafka
-// client would drop opentxn.Tag if it routed the request.
+// client would drop ottlatag.OpenTransactions if it routed the request.
 
 // namedFailures limits the topics that an error names.
 const namedFailures = 5
@@ -69,7 +70,7 @@ func (c *Client) searchProducers(ctx context.Context, scope kadm.TopicsSet) (pro
 	}
 	outcomes := inParallel(slices.Sorted(maps.Keys(requests)), func(leader int32) outcome {
 		req := &kmsg.DescribeProducersRequest{}
-		req.UnknownTags.Set(opentxn.Tag, []byte(opentxn.Only))
+		req.UnknownTags.Set(ottlatag.OpenTransactions, []byte(opentxn.Only))
 		for _, t := range requests[leader].Sorted() {
 			req.Topics = append(req.Topics,
 				kmsg.DescribeProducersRequestTopic{Topic: t.Topic, Partitions: t.Partitions})

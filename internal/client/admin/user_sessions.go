@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/security/revoke"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/text/secret"
@@ -58,7 +59,7 @@ func (c *Client) SetPasswordAndDisconnect(ctx context.Context, of Credential, pa
 		Salt:           salt,
 		SaltedPassword: sasl.SaltedPassword(of.Mechanism, password, salt, int(of.Iterations)),
 	}}
-	req.UnknownTags.Set(revoke.DisconnectTag, nil)
+	req.UnknownTags.Set(ottlatag.Disconnect, nil)
 	resp, err := req.RequestWith(ctx, c.cl)
 	if err != nil {
 		return err
@@ -71,7 +72,7 @@ func (c *Client) SetPasswordAndDisconnect(ctx context.Context, of Credential, pa
 	}
 	err = ErrCannotDisconnect
 	resp.UnknownTags.Each(func(tag uint32, _ []byte) {
-		if tag == revoke.DisconnectTag {
+		if tag == ottlatag.Disconnect {
 			err = nil
 		}
 	})

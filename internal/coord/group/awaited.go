@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/rebalance"
 )
 
@@ -15,14 +16,14 @@ func (op *operation) phaseTimer(key string, after time.Duration) {
 	op.timer(key, after)
 }
 
-// addAwaited adds rebalance.Tag to the description of a classic group, if the request asks for it.
+// addAwaited adds ottlatag.Rebalance to the description of a classic group, if the request asks for it.
 func (c *classic) addAwaited(request, response *kmsg.Tags, now time.Time) {
 	request.Each(func(tag uint32, value []byte) {
-		if tag != rebalance.Tag || string(value) != rebalance.Ask {
+		if tag != ottlatag.Rebalance || string(value) != rebalance.Ask {
 			return
 		}
 		if text, err := json.Marshal(c.awaited(now)); err == nil {
-			response.Set(rebalance.Tag, text)
+			response.Set(ottlatag.Rebalance, text)
 		}
 	})
 }

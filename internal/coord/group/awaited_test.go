@@ -7,16 +7,17 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/rebalance"
 )
 
-// describeAwaited sends DescribeGroups for the group g with a value of rebalance.Tag. It returns nil if the response
-// has no tags.
+// describeAwaited sends DescribeGroups for the group g with a value of ottlatag.Rebalance. It returns nil if the
+// response has no tags.
 func (w *harness) describeAwaited(t *testing.T, value string) (wait *rebalance.Wait) {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{"g"}
 	if value != "" {
-		req.UnknownTags.Set(rebalance.Tag, []byte(value))
+		req.UnknownTags.Set(ottlatag.Rebalance, []byte(value))
 	}
 	w.do(req, 5, func(resp kmsg.Response) {
 		resp.(*kmsg.DescribeGroupsResponse).Groups[0].UnknownTags.Each(func(_ uint32, text []byte) {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/gap"
 )
 
@@ -93,23 +93,23 @@ func (d Detail) State(start model.Offset) (State, error) {
 // AddTo adds the detail to the tagged fields of a partition, unless it is empty.
 func (d Detail) AddTo(tags *kmsg.Tags) {
 	if d != "" {
-		tags.Set(feature.ShareDetailTag, []byte(d))
+		tags.Set(ottlatag.ShareDetail, []byte(d))
 	}
 }
 
 // DetailIn returns the detail in the tagged fields of a partition.
-func DetailIn(tags kmsg.Tags) Detail { return Detail(tagValue(tags, feature.ShareDetailTag)) }
+func DetailIn(tags kmsg.Tags) Detail { return Detail(tagValue(tags, ottlatag.ShareDetail)) }
 
-// wantedValue is the value of feature.ShareDetailTag in a request that reads. A value is required as well as the tag,
+// wantedValue is the value of ottlatag.ShareDetail in a request that reads. A value is required as well as the tag,
 // which another client might use for its own purpose.
 const wantedValue = "detail"
 
 // RequestDetail adds the tagged field with which a read also gets the Detail of its partitions.
-func RequestDetail(tags *kmsg.Tags) { tags.Set(feature.ShareDetailTag, []byte(wantedValue)) }
+func RequestDetail(tags *kmsg.Tags) { tags.Set(ottlatag.ShareDetail, []byte(wantedValue)) }
 
 // WantsDetail reports whether RequestDetail was applied to the tagged fields.
 func WantsDetail(tags kmsg.Tags) bool {
-	return string(tagValue(tags, feature.ShareDetailTag)) == wantedValue
+	return string(tagValue(tags, ottlatag.ShareDetail)) == wantedValue
 }
 
 // Finished returns how many records in [from, to) the group has finished with. The offsets in gaps are no records.

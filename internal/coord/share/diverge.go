@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 )
 
 // A state refers to the log as it was in the state's leader epoch. An unclean election can truncate
@@ -127,7 +127,7 @@ const storedEpochs = 32
 // latest returns the epochs that a snapshot keeps.
 func (h History) latest() []EpochStart { return h.Epochs[max(0, len(h.Epochs)-storedEpochs):] }
 
-// The value of feature.ShareHistoryTag is the log end offset, followed by each epoch and its start offset.
+// The value of ottlatag.ShareHistory is the log end offset, followed by each epoch and its start offset.
 const (
 	offsetBytes     = 8
 	epochBytes      = 4
@@ -135,9 +135,9 @@ const (
 )
 
 // tags returns the tagged fields that carry the history in a request.
-func (h History) tags() kmsg.Tags { return tagsWith(feature.ShareHistoryTag, h.encode()) }
+func (h History) tags() kmsg.Tags { return tagsWith(ottlatag.ShareHistory, h.encode()) }
 
-// encode returns the value of feature.ShareHistoryTag, or nil for an unknown log.
+// encode returns the value of ottlatag.ShareHistory, or nil for an unknown log.
 func (h History) encode() []byte {
 	if len(h.Epochs) == 0 {
 		return nil
@@ -152,7 +152,7 @@ func (h History) encode() []byte {
 
 // historyOf returns the history in the tagged fields of a request or a snapshot. It ignores a malformed one.
 func historyOf(tags kmsg.Tags) History {
-	b := tagValue(tags, feature.ShareHistoryTag)
+	b := tagValue(tags, ottlatag.ShareHistory)
 	if len(b) < offsetBytes || (len(b)-offsetBytes)%epochStartBytes != 0 {
 		return History{}
 	}

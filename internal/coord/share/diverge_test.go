@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 )
 
@@ -186,7 +186,7 @@ func TestAResetByKafkaIsNotTakenForEpochZero(t *testing.T) {
 
 func TestAMalformedHistoryIsIgnored(t *testing.T) {
 	var short kmsg.Tags
-	short.Set(feature.ShareHistoryTag, make([]byte, offsetBytes+1))
+	short.Set(ottlatag.ShareHistory, make([]byte, offsetBytes+1))
 	negative := History{Epochs: []EpochStart{{1, -5}}}.tags()
 	for _, tags := range []kmsg.Tags{{}, short, negative} {
 		if h := historyOf(tags); h.Epochs != nil {

@@ -26,8 +26,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -353,7 +353,7 @@ func (m *Machine) change(key Key, e *entry, to State, now int64) []coord.Record 
 		StateBatches:          batchesOf(merge(nil, to.Ranges, to.Start)),
 	}
 	value := v.Append(make([]byte, 2, 128), 0)
-	value = appendTag(value, updatePrefix, len(v.StateBatches), feature.ShareOutcomesTag, to.Outcomes.encode())
+	value = appendTag(value, updatePrefix, len(v.StateBatches), ottlatag.ShareOutcomes, to.Outcomes.encode())
 	return []coord.Record{{Key: key.encode(updateType), Value: value}}
 }
 
@@ -374,8 +374,8 @@ func (e *entry) snapshot(key Key, s State, created, written int64) coord.Record 
 	}
 	value := v.Append([]byte{0, 0}, 0)
 	history := History{Epochs: e.history, End: model.NoOffset}
-	value = appendTag(value, snapshotPrefix, len(v.StateBatches), feature.ShareHistoryTag, history.encode())
-	value = appendTag(value, snapshotPrefix, len(v.StateBatches), feature.ShareOutcomesTag, s.Outcomes.encode())
+	value = appendTag(value, snapshotPrefix, len(v.StateBatches), ottlatag.ShareHistory, history.encode())
+	value = appendTag(value, snapshotPrefix, len(v.StateBatches), ottlatag.ShareOutcomes, s.Outcomes.encode())
 	return coord.Record{Key: key.encode(snapshotType), Value: value}
 }
 

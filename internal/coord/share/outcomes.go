@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 )
 
 // Outcomes counts how a group's records in one partition have ended, since its offsets were last reset. The leader
@@ -28,7 +28,7 @@ func (o Outcomes) latest(other Outcomes) Outcomes {
 	}
 }
 
-// encode returns the value of feature.ShareOutcomesTag, which has each total as an unsigned varint. It is nil if all
+// encode returns the value of ottlatag.ShareOutcomes, which has each total as an unsigned varint. It is nil if all
 // are 0.
 func (o Outcomes) encode() []byte {
 	if o == (Outcomes{}) {
@@ -41,11 +41,11 @@ func (o Outcomes) encode() []byte {
 	return b
 }
 
-func (o Outcomes) tags() kmsg.Tags { return tagsWith(feature.ShareOutcomesTag, o.encode()) }
+func (o Outcomes) tags() kmsg.Tags { return tagsWith(ottlatag.ShareOutcomes, o.encode()) }
 
 // outcomesOf returns the totals in tagged fields.
 func outcomesOf(tags kmsg.Tags) Outcomes {
-	return decodeOutcomes(tagValue(tags, feature.ShareOutcomesTag))
+	return decodeOutcomes(tagValue(tags, ottlatag.ShareOutcomes))
 }
 
 // decodeOutcomes is the inverse of encode. It ignores malformed totals, and any that follow the four.

@@ -3,12 +3,12 @@ package share
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/gap"
 )
 
-// A client gets a group's Outcomes with DescribeShareGroupOffsets. It adds feature.ShareOutcomesTag to the group in the
+// A client gets a group's Outcomes with DescribeShareGroupOffsets. It adds ottlatag.ShareOutcomes to the group in the
 // request, and each partition of the response then has the same tag if its totals are known. Apache Kafka ignores the
 // tag, so a client does not take its silence for totals of 0.
 
@@ -16,11 +16,11 @@ import (
 const outcomesWanted = "outcomes"
 
 // RequestOutcomes adds the tagged field with which a group's partitions report their totals.
-func RequestOutcomes(tags *kmsg.Tags) { tags.Set(feature.ShareOutcomesTag, []byte(outcomesWanted)) }
+func RequestOutcomes(tags *kmsg.Tags) { tags.Set(ottlatag.ShareOutcomes, []byte(outcomesWanted)) }
 
 // WantsOutcomes reports whether RequestOutcomes was applied to the tagged fields.
 func WantsOutcomes(tags kmsg.Tags) bool {
-	return string(tagValue(tags, feature.ShareOutcomesTag)) == outcomesWanted
+	return string(tagValue(tags, ottlatag.ShareOutcomes)) == outcomesWanted
 }
 
 // Report adds the totals to the tagged fields of a partition, even if all are 0.
@@ -29,12 +29,12 @@ func (o Outcomes) Report(tags *kmsg.Tags) {
 	if value == nil {
 		value = []byte{0, 0, 0, 0}
 	}
-	tags.Set(feature.ShareOutcomesTag, value)
+	tags.Set(ottlatag.ShareOutcomes, value)
 }
 
 // ReportedOutcomes returns the totals that Report has added to tagged fields, or nil.
 func ReportedOutcomes(tags kmsg.Tags) *Outcomes {
-	if len(tagValue(tags, feature.ShareOutcomesTag)) == 0 {
+	if len(tagValue(tags, ottlatag.ShareOutcomes)) == 0 {
 		return nil
 	}
 	return new(outcomesOf(tags))

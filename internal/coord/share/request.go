@@ -4,8 +4,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/sys/ptr"
 )
 
@@ -36,12 +36,8 @@ type Request struct {
 	WithDetail bool
 }
 
-// ifAbsentTag is an Ottla tagged field of the partitions in InitializeShareGroupState requests. With
-// ifAbsentValue, it sets Request.IfAbsent.
-const (
-	ifAbsentTag   = feature.ShareHistoryTag + 1
-	ifAbsentValue = "if absent"
-)
+// ifAbsentValue is the value of ottlatag.ShareIfAbsent that sets Request.IfAbsent.
+const ifAbsentValue = "if absent"
 
 // Response is the response to a Request. State is set by Read and Summarize.
 type Response struct {
@@ -80,7 +76,7 @@ func Split(req kmsg.Request) (out []*Request) {
 				s, _ := DetailIn(p.UnknownTags).State(model.Offset(p.StartOffset)) // the sender has validated it
 				s.StateEpoch = p.StateEpoch
 				op := add(req.GroupID, t.TopicID, p.Partition, s)
-				op.IfAbsent = string(tagValue(p.UnknownTags, ifAbsentTag)) == ifAbsentValue
+				op.IfAbsent = string(tagValue(p.UnknownTags, ottlatag.ShareIfAbsent)) == ifAbsentValue
 			}
 		}
 	case *kmsg.ReadShareGroupStateRequest:
@@ -208,7 +204,7 @@ func (r *Request) Encode() kmsg.Request {
 	case Initialize:
 		var tags kmsg.Tags
 		if r.IfAbsent {
-			tags.Set(ifAbsentTag, []byte(ifAbsentValue))
+			tags.Set(ottlatag.ShareIfAbsent, []byte(ifAbsentValue))
 		}
 		DetailOf(r.State).AddTo(&tags)
 		return &kmsg.InitializeShareGroupStateRequest{

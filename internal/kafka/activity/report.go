@@ -7,7 +7,7 @@
 // Clients choose their IDs, so every table has a fixed size, and long names are shortened. A full table forgets its
 // lightest rows, and the Report then says that its figures are approximate. They are never too high.
 //
-// A command asks each broker for its Report with Tag, and adds the reports up with Merge.
+// A command asks each broker for its Report with ottlatag.Activity, and adds the reports up with Merge.
 //
 // To run the main tests of this package:
 //
@@ -23,13 +23,9 @@ import (
 	"strings"
 )
 
-// Tag is a tagged field of DescribeLogDirs. In a request it has the value Ask. The response then lists no directories,
-// and has the same tag with a Report as JSON. Apache Kafka skips the tag. The value is required because another client
-// might use the tag number for its own purpose.
-const (
-	Tag = 10_130
-	Ask = "clients"
-)
+// Ask is the value of ottlatag.Activity in a request. The value is required because another client might use the tag
+// number for its own purpose.
+const Ask = "clients"
 
 // Client identifies the sender of a request.
 type Client struct {

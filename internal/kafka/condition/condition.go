@@ -312,7 +312,7 @@ func New(kind finding.Kind, what string) finding.Finding {
 	return finding.Finding{Kind: kind, Level: d.Level, What: what, Fix: d.Fix}
 }
 
-// Report is a node's response to feature.ConditionsTag.
+// Report is a node's response to ottlatag.Conditions.
 type Report struct {
 	Cluster string `json:"cluster"`
 	Node    int32  `json:"node"`

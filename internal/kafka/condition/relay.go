@@ -6,7 +6,7 @@ import (
 )
 
 // A broker whose listener is at its connection limit cannot send its report to a client. The client then asks another
-// broker for it, with one of the values of feature.ConditionsTag that this file defines.
+// broker for it, with one of the values of ottlatag.Conditions that this file defines.
 
 const brokersPrefix = "brokers:"
 

@@ -22,7 +22,7 @@ const (
 	// brokers that lack a finalized feature, and Apache Kafka brokers do not have this one.
 	Liveness = "ottla.liveness"
 	// Compaction is an Ottla feature that brokers register but that is never finalized. Such a broker
-	// supports CleanedOffsetTag, and keeps tombstones until the other replicas no longer need them.
+	// supports ottlatag.CleanedOffset, and keeps tombstones until the other replicas no longer need them.
 	Compaction = "ottla.compaction"
 	// Tiering is an Ottla feature that is never finalized. A broker registers it if it has
 	// remote.log.storage.system.enable=true. Topics can be tiered only while all brokers have it, or ClusterTiering.
@@ -34,7 +34,7 @@ const (
 	// counts as having Tiering while the cluster has a store.
 	ClusterTiering = "ottla.cluster.tiering"
 	// Operations is an Ottla feature that is never finalized. A broker that registers it serves
-	// OperationTag, and keeps deleted topics for ottla.topic.undelete.ms.
+	// ottlatag.Operation, and keeps deleted topics for ottla.topic.undelete.ms.
 	Operations = "ottla.operations"
 	// Skips is an Ottla feature that is never finalized. Brokers that register it compare the offsets whose loss
 	// was accepted before one follows the other.
@@ -52,72 +52,9 @@ const (
 	ShareOrder = "ottla.share.order"
 )
 
-// Tagged fields for broken links between brokers. Apache Kafka skips them.
-const (
-	// UnreachableBrokersTag is a tagged field of BrokerHeartbeat requests. It holds the IDs of the
-	// brokers that do not respond to the sender, as 32-bit integers.
-	UnreachableBrokersTag = 10_050
-
-	// CutOffTag is a tagged field of BrokerHeartbeat responses, with no value. It means that the
-	// broker's replicas count as impaired, because it is the chosen end of a broken link.
-	CutOffTag = 10_051
-)
-
-// SlowBrokersTag is a tagged field of BrokerHeartbeat, which Apache Kafka skips. It holds a slowness.Report in a
-// request and a slowness.Verdict in a response, both as JSON.
-const SlowBrokersTag = 10_052
-
-// Tagged fields for log directories that are stalled or full. Apache Kafka skips them.
-const (
-	// ImpairedDirsTag is a tagged field of BrokerHeartbeat requests. For each such directory it holds the directory ID
-	// and one byte, a controller.Impairment.
-	ImpairedDirsTag = 10_010
-
-	// ImpairedFollowerTag is a tagged field of a follower's Fetch requests, with no value. It means
-	// that the request's replicas are in such a directory.
-	ImpairedFollowerTag = 10_011
-)
-
-// Tagged fields for replicas that have lost records. Apache Kafka skips them.
-const (
-	// IntegrityTag is a tagged field of DescribeLogDirs. In a request it has no value, and asks for
-	// the same tag on each partition of the response, holding an integrity.Report as JSON. If the
-	// request is for all partitions, only those with lost records or quarantined files get the tag.
-	// The top level of the response then also gets it, with the path of any quarantined metadata
-	// files.
-	IntegrityTag = 10_001
-
-	// AcceptLossTag is a tagged field of AlterReplicaLogDirs requests. With the value AcceptLoss,
-	// it makes the named replicas accept the loss of their missing records instead of moving. That
-	// cannot be undone, so the value is required as well as the tag number, which another client
-	// might use for its own purpose.
-	AcceptLossTag = 10_002
-	AcceptLoss    = "accept-loss"
-
-	// CandidateTag is a tagged field of ElectLeaders requests. It holds the ID, in decimal, of the
-	// broker that an unclean election tries first.
-	CandidateTag = 10_003
-)
-
-// CleanedOffsetTag is an Ottla tagged field of a partition in OffsetForLeaderEpoch. In a request it
-// holds the topic ID and the partition epoch (int32). Any replica that has the same values responds
-// with the offset below which its log is compacted (int64), instead of the end of a leader epoch.
-const CleanedOffsetTag = 10_020
-
-// ShareHistoryTag is an Ottla tagged field of the partitions in ReadShareGroupState and
-// ReadShareGroupStateSummary requests. It holds the log's leader epoch history, as a share.History. A snapshot
-// in __share_group_state has the same field.
-const ShareHistoryTag = 10_040
-
-// ShareOutcomesTag is an Ottla tagged field that holds a share.Outcomes. It is in the partitions of WriteShareGroupState
-// requests and of the responses to the two reads, and in the records of __share_group_state. A client can also ask for
-// it in DescribeShareGroupOffsets.
-const ShareOutcomesTag = 10_042
-
-// ShareDetailTag is an Ottla tagged field that holds a share.Detail. It is in the partitions of the requests that set a
-// start offset, and of the responses to DescribeShareGroupOffsets and ReadShareGroupStateSummary. In a group or a
-// partition of these two requests, it asks for that field.
-const ShareDetailTag = 10_047
+// AcceptLoss is the value of ottlatag.AcceptLoss. Accepting a loss cannot be undone, so the value is required as well
+// as the tag number, which another client might use for its own purpose.
+const AcceptLoss = "accept-loss"
 
 // The metadata.version levels that Ottla's code depends on.
 const (
@@ -204,16 +141,3 @@ func Requires(name string, level int16) int16 {
 		return 0
 	}
 }
-
-// OperationTag is an Ottla tagged field of DescribeCluster requests and responses. It carries the
-// requests that Kafka's protocol lacks; see package operation.
-const OperationTag = 10_070
-
-// FetchPipelineTag is an Ottla tagged field of a follower's Fetch requests. It asks for a fetch pipeline,
-// and holds a sequence of replication.Ack. A leader that agrees sets it, with no value, in its first
-// response. See docs/internals/replication.md.
-const FetchPipelineTag = 10_012
-
-// MetadataHistoryTag is an Ottla tagged field of Fetch requests for the metadata log, and of the leader's
-// responses to such requests. It holds the sender's quorum.History.
-const MetadataHistoryTag = 10_013

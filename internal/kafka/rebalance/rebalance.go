@@ -1,21 +1,17 @@
 // Package rebalance defines how a coordinator reports the members for which a classic group's rebalance waits.
 //
 // If one consumer of fifty is busy with a long batch, the other 49 wait for it, but DescribeGroups lists all fifty
-// alike. `ottla group explain` therefore adds Tag to its DescribeGroups request. Responses to other clients
-// are unchanged.
+// alike. `ottla group explain` therefore adds ottlatag.Rebalance to its DescribeGroups request. Responses to other
+// clients are unchanged.
 //
 // To run the main tests of this package:
 //
 //	go test ./internal/coord/group ./internal/client/explain
 package rebalance
 
-// Tag is a tagged field of DescribeGroups. In a request it has the value Ask. Each classic group of the response then
-// has the same tag, which holds a Wait as JSON. Apache Kafka skips the tag. The value is required because another
-// client might use the tag number for its own purpose.
-const (
-	Tag = 10_131
-	Ask = "rebalance"
-)
+// Ask is the value of ottlatag.Rebalance in a request. The value is required because another client might use the tag
+// number for its own purpose.
+const Ask = "rebalance"
 
 // Phase is what a coordinator waits for.
 type Phase string

@@ -10,10 +10,6 @@ import (
 // sizes, so each broker periodically sends the active controller a Report of its disks. This file defines that
 // exchange, and the thresholds by which PlanRepairs (repair.go) moves replicas off a full disk.
 
-// ReportTag is a tagged field of AssignReplicasToDirs, which only brokers may send. It holds a Report in
-// the request and Orders in the response, both as JSON.
-const ReportTag = 10_100
-
 // MaxReported is how many replicas of a disk a Report lists. It bounds the controller's work.
 const MaxReported = 1000
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -16,16 +17,13 @@ import (
 // elasticKey is the key of "placement:TOPIC-ID" that marks an elastic topic.
 const elasticKey = "ottla.elastic"
 
-// elasticTag is an empty tagged field of a topic in CreateTopics. Other controllers ignore it.
-const elasticTag = 10_101
-
 // RequestElastic asks Ottla's controller for an elastic topic, whatever default.replication.factor is. The requested
 // replication factor then applies only with other controllers. tags are those of a topic in CreateTopics.
-func RequestElastic(tags Tags) { tags.Set(elasticTag, nil) }
+func RequestElastic(tags Tags) { tags.Set(ottlatag.Elastic, nil) }
 
 // RequestsElastic reports whether RequestElastic was called for the tags.
 func RequestsElastic(tags Tags) (found bool) {
-	tags.Each(func(tag uint32, value []byte) { found = found || tag == elasticTag && len(value) == 0 })
+	tags.Each(func(tag uint32, value []byte) { found = found || tag == ottlatag.Elastic && len(value) == 0 })
 	return found
 }
 

@@ -15,9 +15,6 @@ import (
 // LoadOperation is the operation (package operation) that takes a LoadRequest and returns a LoadView.
 const LoadOperation = "placement.load"
 
-// LoadTag is the tagged field of AssignReplicasToDirs in which a broker passes LoadOperation on to the controller.
-const LoadTag = 10_102
-
 // LoadRequest is the request of LoadOperation.
 type LoadRequest struct {
 	// Partitions asks for the fields of LoadView that a plan needs, which take megabytes in a large cluster.

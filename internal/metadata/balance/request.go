@@ -3,6 +3,7 @@ package balance
 import (
 	"encoding/json"
 
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
@@ -10,10 +11,6 @@ import (
 // AlterPartitionReassignments says only where replicas should go. The controller assumes that an operator has chosen
 // these brokers, and pins the partition, so that the balancer does not undo the choice. A tool that has merely picked
 // some broker for a third replica must be able to say so, which it does with an Intent.
-
-// intentTag is a tagged field of AlterPartitionReassignments that holds an Intent as JSON. A controller
-// that knows the field returns it. Other controllers ignore it.
-const intentTag = 10_101
 
 // An Intent adds instructions to a reassignment request. Kafka's tools send no Intent, so their partitions are pinned.
 type Intent struct {
@@ -35,14 +32,14 @@ type Tags interface {
 // AddTo adds the intent to tagged fields.
 func (i Intent) AddTo(tags Tags) {
 	value, _ := json.Marshal(i) // strings and booleans cannot fail to encode
-	tags.Set(intentTag, value)
+	tags.Set(ottlatag.ReassignIntent, value)
 }
 
 // ReadIntent returns the intent in tagged fields. It ignores a value that does not decode, because another client might
 // use the tag number for its own purpose.
 func ReadIntent(tags Tags) (intent Intent, found bool) {
 	tags.Each(func(tag uint32, value []byte) {
-		if tag == intentTag {
+		if tag == ottlatag.ReassignIntent {
 			found = json.Unmarshal(value, &intent) == nil
 		}
 	})

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -251,7 +251,7 @@ func (c *Controller) electAsRequested(
 // accept-loss` uses this tagged field to choose the replica.
 func candidates(req *kmsg.ElectLeadersRequest) (ids []model.NodeID) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		if id, err := strconv.ParseInt(string(value), 10, 32); tag == feature.CandidateTag && err == nil {
+		if id, err := strconv.ParseInt(string(value), 10, 32); tag == ottlatag.Candidate && err == nil {
 			ids = append(ids, model.NodeID(id))
 		}
 	})

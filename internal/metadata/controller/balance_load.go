@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -221,7 +222,7 @@ func (c *Controller) endLoadTasks(img *image.Image, brokers []model.NodeID) (rec
 	return recs
 }
 
-// describeLoad responds to balance.LoadTag.
+// describeLoad responds to ottlatag.LoadView.
 func (c *Controller) describeLoad(env Env, value []byte) Result {
 	var req balance.LoadRequest
 	_ = json.Unmarshal(value, &req) // a request that does not decode gets the short response
@@ -241,5 +242,5 @@ func (c *Controller) describeLoad(env Env, value []byte) Result {
 			view.Disks[d.Broker] = append(view.Disks[d.Broker], d)
 		}
 	}
-	return Result{Response: taggedResponse(balance.LoadTag, view)}
+	return Result{Response: taggedResponse(ottlatag.LoadView, view)}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -71,8 +72,8 @@ func newRepairs(now time.Time) repairs {
 	}
 }
 
-// reportDisks stores a broker's periodic disk report, which arrives in the tagged field balance.ReportTag. The response
-// tells the broker which replicas to move between its own log directories.
+// reportDisks stores a broker's periodic disk report, which arrives in the tagged field ottlatag.DiskReport. The
+// response tells the broker which replicas to move between its own log directories.
 func (c *Controller) reportDisks(env Env, id model.NodeID, value []byte) Result {
 	report := diskReport{at: env.Now}
 	if err := json.Unmarshal(value, &report.Report); err != nil {
@@ -110,7 +111,7 @@ func (c *Controller) reportDisks(env Env, id model.NodeID, value []byte) Result 
 	// The broker is about to start these moves, so this report must not allow the next round.
 	report.Copying = report.Copying || len(orders.Moves) > 0
 	r.reports[id] = report
-	return Result{Response: taggedResponse(balance.ReportTag, orders)}
+	return Result{Response: taggedResponse(ottlatag.DiskReport, orders)}
 }
 
 // observe notes the time of the changes that replay has seen. moving is set if a reassignment is running.

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/deadletter"
 	"ottla.dev/ottla/internal/kafka/footprint"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -23,19 +24,16 @@ import (
 // The limits are soft state. A new controller learns them with the next heartbeats, and a broker of Apache Kafka has
 // none.
 
-// stateLimitTag is the tagged field of a heartbeat with the broker's limit, as an unsigned varint.
-const stateLimitTag = 10_195
-
 // AddStateLimit adds a broker's limit to a heartbeat, unless it is 0.
 func AddStateLimit(req *kmsg.BrokerHeartbeatRequest, limit footprint.Limit) {
 	if limit > 0 {
-		req.UnknownTags.Set(stateLimitTag, binary.AppendUvarint(nil, uint64(limit)))
+		req.UnknownTags.Set(ottlatag.StateLimit, binary.AppendUvarint(nil, uint64(limit)))
 	}
 }
 
 func readStateLimit(req *kmsg.BrokerHeartbeatRequest) (limit footprint.Limit) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == stateLimitTag {
+		if tag == ottlatag.StateLimit {
 			n, _ := binary.Uvarint(value)
 			limit = footprint.Limit(min(n, math.MaxInt64))
 		}

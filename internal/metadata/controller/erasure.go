@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/erasure"
 )
@@ -15,7 +16,7 @@ import (
 // client's ACLs, and passes the offsets on in a tagged field of AssignReplicasToDirs. This file writes them to the
 // metadata log.
 
-// addErasure stores the erasure in value, the JSON of erasure.AddTag.
+// addErasure stores the erasure in value, the JSON of ottlatag.AddErasure.
 func addErasure(env Env, value []byte) Result {
 	var e erasure.Erasure
 	if json.Unmarshal(value, &e) != nil {
@@ -31,10 +32,11 @@ func addErasure(env Env, value []byte) Result {
 	}
 	if err != nil {
 		return Result{
-			Response: taggedResponse(erasure.AddTag, erasure.AddResult{Code: code.Code, Message: err.Error()}),
+			Response: taggedResponse(ottlatag.AddErasure, erasure.AddResult{Code: code.Code, Message: err.Error()}),
 		}
 	}
-	return Result{Records: append(obsolete, records...), Response: taggedResponse(erasure.AddTag, erasure.AddResult{})}
+	resp := taggedResponse(ottlatag.AddErasure, erasure.AddResult{})
+	return Result{Records: append(obsolete, records...), Response: resp}
 }
 
 func checkErasure(env Env, e erasure.Erasure) (*kerr.Error, error) {

@@ -3,6 +3,7 @@ package controller
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/defaults"
@@ -25,9 +26,9 @@ func (c *Controller) startHistory(env Env, recs []record.Metadata) []record.Meta
 	return append(append(recs, balance.Track(env.Image)...), balance.BirthRecord())
 }
 
-// endsRehearsal reports whether a request has history.EndRehearsalTag.
+// endsRehearsal reports whether a request has ottlatag.EndRehearsal.
 func endsRehearsal(req *kmsg.AssignReplicasToDirsRequest) (found bool) {
-	req.UnknownTags.Each(func(tag uint32, _ []byte) { found = found || tag == history.EndRehearsalTag })
+	req.UnknownTags.Each(func(tag uint32, _ []byte) { found = found || tag == ottlatag.EndRehearsal })
 	return found
 }
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -42,7 +42,7 @@ const (
 // replicas whose directory the metadata does not record.
 type Impairments map[model.UUID]Impairment
 
-// impairmentSize is the size of one entry of feature.ImpairedDirsTag: a directory ID and its
+// impairmentSize is the size of one entry of ottlatag.ImpairedDirs: a directory ID and its
 // impairment.
 const impairmentSize = len(model.UUID{}) + 1
 
@@ -57,14 +57,14 @@ func (dirs Impairments) AddTo(req *kmsg.BrokerHeartbeatRequest) {
 		value = append(value, id[:]...)
 		value = append(value, byte(dirs[id]))
 	}
-	req.UnknownTags.Set(feature.ImpairedDirsTag, value)
+	req.UnknownTags.Set(ottlatag.ImpairedDirs, value)
 }
 
 // readImpairments returns the impairments in a heartbeat, and whether the broker asks to be fenced
 // if it is replaceable. It does so if all its directories are impaired.
 func readImpairments(req *kmsg.BrokerHeartbeatRequest) (dirs Impairments, wholeBroker bool) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag != feature.ImpairedDirsTag {
+		if tag != ottlatag.ImpairedDirs {
 			return
 		}
 		dirs = make(Impairments)
@@ -161,7 +161,7 @@ func (c *Controller) addsDispensable(img *image.Image, t *image.Topic, p *image.
 // it has at least min.insync.replicas other ISR members that are active and unimpaired.
 //
 // Fencing does more than handOver. It keeps clients and new replicas away from the broker, and
-// leaders that do not know feature.ImpairedFollowerTag stop waiting for it.
+// leaders that do not know ottlatag.ImpairedFollower stop waiting for it.
 func (c *Controller) replaceable(img *image.Image, id model.NodeID) bool {
 	for tp, p := range img.PartitionsOn(id) {
 		mayLead := slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id) || slices.Contains(p.LastKnownELR, id)

@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -50,9 +51,10 @@ type mirrorChange struct {
 func (c *Controller) changeMirror(env Env, value []byte) Result {
 	m := &mirrorChange{c: c, env: env, before: env.Image}
 	if e := m.run(value); e != nil {
-		return Result{Response: taggedResponse(mirror.ChangeTag, mirror.ChangeResult{Code: e.code, Message: e.text})}
+		rejected := mirror.ChangeResult{Code: e.code, Message: e.text}
+		return Result{Response: taggedResponse(ottlatag.MirrorChange, rejected)}
 	}
-	result := Result{Response: taggedResponse(mirror.ChangeTag, mirror.ChangeResult{})}
+	result := Result{Response: taggedResponse(ottlatag.MirrorChange, mirror.ChangeResult{})}
 	if m.ValidateOnly {
 		return result
 	}

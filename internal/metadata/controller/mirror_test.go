@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -89,15 +90,15 @@ func (w standbyWorld) accepts(change mirror.Change) []record.Metadata {
 	change.Standby = "dr"
 	validation := change
 	validation.ValidateOnly = true
-	if result, recs := w.send(mirror.ChangeTag, validation); result.Code != 0 || len(recs) > 0 {
+	if result, recs := w.send(ottlatag.MirrorChange, validation); result.Code != 0 || len(recs) > 0 {
 		w.t.Fatalf("validation: %+v, %d records", result, len(recs))
 	}
-	result, applied := w.send(mirror.ChangeTag, change)
+	result, applied := w.send(ottlatag.MirrorChange, change)
 	if result.Code != 0 {
 		w.t.Fatalf("%+v", result)
 	}
 	w.now = w.now.Add(time.Millisecond)
-	if result, recs := w.send(mirror.ChangeTag, change); result.Code != 0 || len(recs) > 0 {
+	if result, recs := w.send(ottlatag.MirrorChange, change); result.Code != 0 || len(recs) > 0 {
 		w.t.Fatalf("repetition: %+v, records %v", result, recs)
 	}
 	return applied
@@ -108,7 +109,7 @@ func (w standbyWorld) rejects(change mirror.Change, code *kerr.Error, text strin
 	if change.Standby == "" {
 		change.Standby = "dr"
 	}
-	result, recs := w.send(mirror.ChangeTag, change)
+	result, recs := w.send(ottlatag.MirrorChange, change)
 	if result.Code != code.Code || !strings.Contains(result.Message, text) || len(recs) > 0 {
 		w.t.Errorf("got %+v and %d records, want %s with %q", result, len(recs), code.Message, text)
 	}
@@ -392,7 +393,7 @@ func (w standbyWorld) undelete(name string) mirror.ChangeResult {
 		copies := []trash.Copy{{Partition: 0}, {Partition: 1}}
 		req.Holders = append(req.Holders, trash.Holder{Broker: b.ID, Epoch: b.Epoch, Copies: copies})
 	}
-	result, _ := w.send(trash.ChangeTag, trash.Change{ID: ordersID, Undelete: req})
+	result, _ := w.send(ottlatag.TrashChange, trash.Change{ID: ordersID, Undelete: req})
 	return result
 }
 
@@ -459,7 +460,7 @@ func TestMirrorWithTheIDOfADeletedTopicDiscardsItsLogs(t *testing.T) {
 	w.accepts(promoting(3, 2*gap.MinSize))
 	w.play(t, "delete orders")
 	w.rejects(creating(orders), kerr.TopicAlreadyExists, "ottla topic delete orders --erase")
-	w.send(trash.ChangeTag, trash.Change{ID: ordersID, Erase: true})
+	w.send(ottlatag.TrashChange, trash.Change{ID: ordersID, Erase: true})
 	w.rejects(creating(orders), kerr.LeaderNotAvailable, "have not confirmed the deletion")
 	for _, id := range []string{"1", "2", "3"} {
 		w.play(t, "beat "+id)

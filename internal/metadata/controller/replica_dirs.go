@@ -8,17 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
-	"ottla.dev/ottla/internal/metadata/balance"
-	"ottla.dev/ottla/internal/metadata/copies"
-	"ottla.dev/ottla/internal/metadata/erasure"
 	"ottla.dev/ottla/internal/metadata/image"
-	"ottla.dev/ottla/internal/metadata/mirror"
-	"ottla.dev/ottla/internal/metadata/secrettopic"
-	"ottla.dev/ottla/internal/metadata/stale"
-	"ottla.dev/ottla/internal/metadata/storemark"
-	"ottla.dev/ottla/internal/metadata/succession"
-	"ottla.dev/ottla/internal/metadata/trash"
 )
 
 // This file records the log directory of each replica, so that a failed disk takes only its own replicas offline.
@@ -38,34 +30,34 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 	if endsRehearsal(req) {
 		return endRehearsal(env)
 	}
-	if change := tagged(req, storemark.ChangeTag); change != nil {
+	if change := tagged(req, ottlatag.StoreMarkChange); change != nil {
 		return changeStoreMark(env, change)
 	}
-	if report := tagged(req, balance.ReportTag); report != nil {
+	if report := tagged(req, ottlatag.DiskReport); report != nil {
 		return c.reportDisks(env, b.ID, report)
 	}
-	if request := tagged(req, balance.LoadTag); request != nil {
+	if request := tagged(req, ottlatag.LoadView); request != nil {
 		return c.describeLoad(env, request)
 	}
-	if change := tagged(req, trash.ChangeTag); change != nil {
+	if change := tagged(req, ottlatag.TrashChange); change != nil {
 		return c.changeTrash(env, change)
 	}
-	if change := tagged(req, stale.ChangeTag); change != nil {
+	if change := tagged(req, ottlatag.StaleChange); change != nil {
 		return changeStaleMarks(env, change)
 	}
-	if added := tagged(req, erasure.AddTag); added != nil {
+	if added := tagged(req, ottlatag.AddErasure); added != nil {
 		return addErasure(env, added)
 	}
-	if change := tagged(req, copies.ChangeTag); change != nil {
+	if change := tagged(req, ottlatag.CopiesChange); change != nil {
 		return changeCopies(env, change)
 	}
-	if change := tagged(req, secrettopic.MarkTag); change != nil {
+	if change := tagged(req, ottlatag.MarkSecret); change != nil {
 		return c.markSecret(env, change)
 	}
-	if request := tagged(req, succession.RequestTag); request != nil {
+	if request := tagged(req, ottlatag.Succession); request != nil {
 		return c.succeed(env, b.ID, request)
 	}
-	if change := tagged(req, mirror.ChangeTag); change != nil {
+	if change := tagged(req, ottlatag.MirrorChange); change != nil {
 		return c.changeMirror(env, change)
 	}
 

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
@@ -27,12 +28,8 @@ import (
 // it is -1 unless it holds for every directory.
 type CompleteDirs map[model.UUID]model.BrokerEpoch
 
-const (
-	// completeDirsTag is an Ottla tagged field of BrokerRegistration requests. Apache Kafka skips it.
-	completeDirsTag = 10_013
-	// completeDirSize is the size of one of its entries: a directory ID and a big-endian broker epoch.
-	completeDirSize = len(model.UUID{}) + 8
-)
+// completeDirSize is the size of an entry of ottlatag.CompleteDirs: a directory ID and a big-endian broker epoch.
+const completeDirSize = len(model.UUID{}) + 8
 
 // AddTo adds the directories, if there are any, to a registration.
 func (dirs CompleteDirs) AddTo(req *kmsg.BrokerRegistrationRequest) {
@@ -45,7 +42,7 @@ func (dirs CompleteDirs) AddTo(req *kmsg.BrokerRegistrationRequest) {
 		value = append(value, id[:]...)
 		value = binary.BigEndian.AppendUint64(value, uint64(dirs[id]))
 	}
-	req.UnknownTags.Set(completeDirsTag, value)
+	req.UnknownTags.Set(ottlatag.CompleteDirs, value)
 }
 
 // readCompleteDirs returns the complete directories of a registration. A directory that the tagged field does not list
@@ -56,7 +53,7 @@ func readCompleteDirs(req *kmsg.BrokerRegistrationRequest) CompleteDirs {
 		dirs[id] = model.BrokerEpoch(req.PreviousBrokerEpoch)
 	}
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag != completeDirsTag {
+		if tag != ottlatag.CompleteDirs {
 			return
 		}
 		for ; len(value) >= completeDirSize; value = value[completeDirSize:] {

@@ -4,11 +4,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/deleteduser"
 	"ottla.dev/ottla/internal/metadata/image"
-	"ottla.dev/ottla/internal/security/revoke"
 	"ottla.dev/ottla/internal/security/sasl"
 )
 
@@ -65,7 +65,7 @@ func (c *Controller) alterScram(env Env, req *kmsg.AlterUserSCRAMCredentialsRequ
 	var deleted []string         // principals
 	disconnects := asksToDisconnect(req)
 	if disconnects {
-		resp.UnknownTags.Set(revoke.DisconnectTag, nil)
+		resp.UnknownTags.Set(ottlatag.Disconnect, nil)
 	}
 	for _, user := range users {
 		rr := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
@@ -106,7 +106,7 @@ func removeCredential(img *image.Image, k credential) (record.Metadata, *apiErro
 }
 
 func asksToDisconnect(req *kmsg.AlterUserSCRAMCredentialsRequest) (asks bool) {
-	req.UnknownTags.Each(func(tag uint32, _ []byte) { asks = asks || tag == revoke.DisconnectTag })
+	req.UnknownTags.Each(func(tag uint32, _ []byte) { asks = asks || tag == ottlatag.Disconnect })
 	return asks
 }
 

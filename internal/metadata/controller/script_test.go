@@ -19,6 +19,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/slowness"
@@ -346,8 +347,8 @@ func (w *world) request(t tb, name string, a args) (kmsg.Request, Requester) {
 			req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: topic, Partitions: ints(p)})
 		}
 		for _, id := range a.keys["keep"] {
-			req.UnknownTags.Set(feature.CandidateTag, []byte(id))
-			req.UnknownTags.Set(succession.ReplaceTag, nil)
+			req.UnknownTags.Set(ottlatag.Candidate, []byte(id))
+			req.UnknownTags.Set(ottlatag.ReplaceLeader, nil)
 		}
 		return req, requester
 	case "yield":
@@ -391,7 +392,7 @@ func (w *world) yield(a args) kmsg.Request {
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
 	req.BrokerID = int32(a.broker())
 	req.BrokerEpoch = w.epoch(a)
-	req.UnknownTags.Set(succession.RequestTag, must(json.Marshal(yield)))
+	req.UnknownTags.Set(ottlatag.Succession, must(json.Marshal(yield)))
 	return req
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -17,15 +18,15 @@ import (
 // or a standby may rely. So the same batch of records gives these principals the rights that they have had as literal
 // ACLs. The controller does not know what a principal runs, and judges by its rights.
 
-// markSecret handles secrettopic.MarkTag. The broker has checked the sender's rights.
+// markSecret handles ottlatag.MarkSecret. The broker has checked the sender's rights.
 func (c *Controller) markSecret(env Env, value []byte) Result {
 	var change secrettopic.Change
 	err := json.Unmarshal(value, &change)
 	_, exists := env.Image.Topic(change.Topic)
 	if err != nil || !exists || !defaults.Adopted(env.Image) {
-		return Result{Response: taggedResponse(secrettopic.MarkTag, false)}
+		return Result{Response: taggedResponse(ottlatag.MarkSecret, false)}
 	}
-	result := Result{Response: taggedResponse(secrettopic.MarkTag, true)}
+	result := Result{Response: taggedResponse(ottlatag.MarkSecret, true)}
 	if _, isStated := secrettopic.Of(env.Image).Stated[change.Topic]; isStated {
 		return result
 	}

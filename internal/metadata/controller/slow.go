@@ -6,8 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/slowness"
 )
@@ -35,13 +35,13 @@ func SlowVerdict(resp *kmsg.BrokerHeartbeatResponse) slowness.Verdict {
 
 func setSlowTag(tags *kmsg.Tags, v any) {
 	value, _ := json.Marshal(v) // never fails for numbers and booleans
-	tags.Set(feature.SlowBrokersTag, value)
+	tags.Set(ottlatag.SlowBrokers, value)
 }
 
-// readSlowTag returns the value of feature.SlowBrokersTag, or nil if it is missing or malformed.
+// readSlowTag returns the value of ottlatag.SlowBrokers, or nil if it is missing or malformed.
 func readSlowTag[T any](tags *kmsg.Tags) (v *T) {
 	tags.Each(func(tag uint32, value []byte) {
-		if tag == feature.SlowBrokersTag && json.Unmarshal(value, &v) != nil {
+		if tag == ottlatag.SlowBrokers && json.Unmarshal(value, &v) != nil {
 			v = nil
 		}
 	})

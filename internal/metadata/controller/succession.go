@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/succession"
@@ -18,13 +19,13 @@ import (
 // find that out among themselves (package succession), and this file replaces the leader at their request. It also
 // stores the orders by which a replica recognizes a loss that was accepted while it was down.
 
-// succeed handles the JSON of succession.RequestTag. A request for an epoch that is over changes nothing.
+// succeed handles the JSON of ottlatag.Succession. A request for an epoch that is over changes nothing.
 func (c *Controller) succeed(env Env, sender model.NodeID, value []byte) Result {
 	var req succession.Request
 	if json.Unmarshal(value, &req) != nil {
 		return malformedTag()
 	}
-	result := Result{Response: taggedResponse(succession.RequestTag, struct{}{})}
+	result := Result{Response: taggedResponse(ottlatag.Succession, struct{}{})}
 	t, p, ok := partitionByID(env.Image, req.Partition)
 	if !ok || p.Leader != sender || p.LeaderEpoch != req.Epoch {
 		return result
@@ -111,7 +112,7 @@ func (c *Controller) replaceLeader(
 
 // replacesLeader reports whether a request is for replaceLeader.
 func replacesLeader(req *kmsg.ElectLeadersRequest) (found bool) {
-	req.UnknownTags.Each(func(tag uint32, _ []byte) { found = found || tag == succession.ReplaceTag })
+	req.UnknownTags.Each(func(tag uint32, _ []byte) { found = found || tag == ottlatag.ReplaceLeader })
 	return found && req.ElectionType == 1 && req.Topics != nil && len(candidates(req)) == 1
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/deadletter"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -275,7 +276,7 @@ func TestAnUndeleteUnderANewNameIsANewTopic(t *testing.T) {
 			copies := []trash.Copy{{Partition: 0}, {Partition: 1}}
 			req.Holders = append(req.Holders, trash.Holder{Broker: b.ID, Epoch: b.Epoch, Copies: copies})
 		}
-		result, _ := w.send(trash.ChangeTag, trash.Change{ID: topic.ID, Undelete: req})
+		result, _ := w.send(ottlatag.TrashChange, trash.Change{ID: topic.ID, Undelete: req})
 		w.equal(result.Code, c.want)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -127,7 +128,7 @@ func (c *Controller) changeTrash(env Env, value []byte) Result {
 	if e != nil {
 		result = trash.ChangeResult{Code: e.code, Message: e.text}
 	}
-	return Result{Records: recs, Response: taggedResponse(trash.ChangeTag, result)}
+	return Result{Records: recs, Response: taggedResponse(ottlatag.TrashChange, result)}
 }
 
 func (c *Controller) trashRecords(env Env, value []byte, result *trash.ChangeResult) ([]record.Metadata, *apiError) {

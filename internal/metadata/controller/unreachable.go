@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
@@ -33,12 +33,12 @@ func (ids Unreachable) AddTo(req *kmsg.BrokerHeartbeatRequest) {
 	for _, id := range ids {
 		value = binary.BigEndian.AppendUint32(value, uint32(id))
 	}
-	req.UnknownTags.Set(feature.UnreachableBrokersTag, value)
+	req.UnknownTags.Set(ottlatag.UnreachableBrokers, value)
 }
 
 func readUnreachable(req *kmsg.BrokerHeartbeatRequest) (ids Unreachable) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		for ; tag == feature.UnreachableBrokersTag && len(value) >= nodeIDSize; value = value[nodeIDSize:] {
+		for ; tag == ottlatag.UnreachableBrokers && len(value) >= nodeIDSize; value = value[nodeIDSize:] {
 			ids = append(ids, model.NodeID(binary.BigEndian.Uint32(value)))
 		}
 	})
@@ -72,13 +72,13 @@ func (c *Controller) updateCutOff(env Env, id model.NodeID, resp *kmsg.BrokerHea
 		return !c.sessions[peer].cutOff && (s.cutOff || settled && c.isEndToCutOff(env, id, peer))
 	})
 	if s.cutOff {
-		resp.UnknownTags.Set(feature.CutOffTag, nil)
+		resp.UnknownTags.Set(ottlatag.CutOff, nil)
 	}
 }
 
 // IsCutOff reports whether a heartbeat response tells the broker that it is cut off.
 func IsCutOff(resp *kmsg.BrokerHeartbeatResponse) (cutOff bool) {
-	resp.UnknownTags.Each(func(tag uint32, _ []byte) { cutOff = cutOff || tag == feature.CutOffTag })
+	resp.UnknownTags.Each(func(tag uint32, _ []byte) { cutOff = cutOff || tag == ottlatag.CutOff })
 	return cutOff
 }
 

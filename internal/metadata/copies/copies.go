@@ -39,10 +39,6 @@ const (
 )
 
 const (
-	// ChangeTag is the tagged field of AssignReplicasToDirs in which a broker passes a Change to the controller. The
-	// response has an erasure.AddResult.
-	ChangeTag = 10_201
-
 	// MaxEntries limits the topics of a request, and its progress, so that it fits into one batch of the metadata log.
 	MaxEntries = 1000
 	// MaxPerTopic limits the standbys of one topic, and so what a reader of the topic can add to the metadata.

@@ -30,10 +30,6 @@ const (
 	// ReceiptOperation takes a ReceiptRequest, and responds with a Receipt. It needs Describe on the erasure's topics.
 	ReceiptOperation = "erasure.receipt"
 
-	// AddTag is the tagged field of AssignReplicasToDirs in which a broker passes an Erasure to the controller. The
-	// response has an AddResult.
-	AddTag = 10_200
-
 	// MaxRanges keeps one request within one batch of the metadata log.
 	MaxRanges = 10_000
 	// MaxPartitions does the same for the keys of its records.
@@ -155,7 +151,7 @@ type Added struct {
 	Away []model.NodeID `json:"away,omitempty"`
 }
 
-// AddResult is the controller's response to AddTag. Code is one of Kafka's error codes.
+// AddResult is the controller's response to ottlatag.AddErasure. Code is one of Kafka's error codes.
 type AddResult struct {
 	Code    int16  `json:"code,omitempty"`
 	Message string `json:"message,omitempty"`

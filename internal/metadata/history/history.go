@@ -28,10 +28,6 @@ const (
 	rehearsalKey = "ottla.rehearsal"
 )
 
-// EndRehearsalTag is an empty tagged field of AssignReplicasToDirs, which only brokers may send. It asks the
-// controller to end the rehearsal.
-const EndRehearsalTag = 10_085
-
 // ID identifies a history. It has the form of a cluster ID.
 type ID string
 

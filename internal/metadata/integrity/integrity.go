@@ -15,7 +15,7 @@ import (
 )
 
 // A Report describes the completeness of a replica's log. The replica sends it in
-// DescribeLogDirs (feature.IntegrityTag).
+// DescribeLogDirs (ottlatag.Integrity).
 type Report struct {
 	Start model.Offset `json:"start"`
 	End   model.Offset `json:"end"`

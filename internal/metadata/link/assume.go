@@ -13,12 +13,13 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/security/acl"
 )
 
 // The web console runs inside a node, and connects to brokers with the node's credentials, which belong to a super
 // user. When Alice uses the console, her ACLs must apply instead. Each of her connections therefore starts with an
-// ApiVersions request whose tagged field, feature.AssumeTag, tells the broker to treat the connection as hers.
+// ApiVersions request whose tagged field, ottlatag.Assume, tells the broker to treat the connection as hers.
 
 // Assume returns a dialer whose connections are authorized as the principal who, connecting from host, instead of as
 // this node. groups are the groups in the principal's OAuth token, if it has one.
@@ -51,9 +52,9 @@ func assume(nc net.Conn, value []byte, groups *acl.TokenGroups) error {
 	req.Version = 3 // the first version with tagged fields
 	req.ClientSoftwareName = "ottla-console"
 	req.ClientSoftwareVersion = "1"
-	req.UnknownTags.Set(feature.AssumeTag, value)
+	req.UnknownTags.Set(ottlatag.Assume, value)
 	if groups != nil {
-		req.UnknownTags.Set(GroupsTag, formatGroups(groups))
+		req.UnknownTags.Set(ottlatag.OAuthGroups, formatGroups(groups))
 	}
 	got, err := (&handshake{conn: nc}).do(req)
 	if err != nil {
@@ -67,7 +68,7 @@ func assume(nc net.Conn, value []byte, groups *acl.TokenGroups) error {
 	// rights, so require the tag in the response.
 	err = errors.New("the broker does not support it; upgrade all nodes")
 	resp.UnknownTags.Each(func(tag uint32, _ []byte) {
-		if tag == feature.AssumeTag {
+		if tag == ottlatag.Assume {
 			err = kerr.ErrorForCode(resp.ErrorCode)
 		}
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/controller"
 )
@@ -19,7 +20,7 @@ import (
 // wrapped in an Envelope (KIP-590), which holds the complete request with its header, the client's principal and its
 // address. The controller first checks that this broker may forward requests, and then authorizes the client.
 //
-//	principal  │ version int16 = 0 │ type │ name │ by token bool │ tags │  compact strings; see GroupsTag
+//	principal  │ version int16 = 0 │ type │ name │ by token bool │ tags │  compact strings; ottlatag.OAuthGroups
 //	address    │ 4 or 16 bytes │
 //	request    │ header │ body │
 //	response   │ correlation int32 │ [tags] │ body │
@@ -71,7 +72,7 @@ func principalBytes(requester controller.Requester) []byte {
 	}
 	groups := formatGroups(requester.Groups)
 	b = append(b, token, 1) // one tagged field
-	b = binary.AppendUvarint(b, GroupsTag)
+	b = binary.AppendUvarint(b, ottlatag.OAuthGroups)
 	b = binary.AppendUvarint(b, uint64(len(groups)))
 	return append(b, groups...)
 }

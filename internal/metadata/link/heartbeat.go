@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/sys/retry"
 )
@@ -142,7 +142,7 @@ func (l *Link) addReport(req *kmsg.BrokerHeartbeatRequest) {
 		return
 	}
 	if report := l.cfg.Report(); report != nil {
-		req.UnknownTags.Set(feature.ConditionsTag, report)
+		req.UnknownTags.Set(ottlatag.Conditions, report)
 	}
 }
 

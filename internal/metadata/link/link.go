@@ -105,7 +105,7 @@ type Config struct {
 	Registration *kmsg.BrokerRegistrationRequest
 	LogDirs      LogDirs
 	Peers        Peers // may be nil
-	// Report, if not nil, returns the value of feature.ConditionsTag for a heartbeat, or nil. It must not block.
+	// Report, if not nil, returns the value of ottlatag.Conditions for a heartbeat, or nil. It must not block.
 	Report func() []byte
 
 	Controller Controller

@@ -2,10 +2,6 @@ package mirror
 
 import "ottla.dev/ottla/internal/kafka/model"
 
-// ChangeTag is the tagged field that carries a Change, as JSON, in an AssignReplicasToDirs request, and a ChangeResult
-// in the response. Only brokers may send that request.
-const ChangeTag = 10_090
-
 // Change is a broker's request to the controller to change a standby or its mirror topics.
 //
 // One step often has several parts. A failback, for example, defines a standby, makes existing topics its mirrors, and

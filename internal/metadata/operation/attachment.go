@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 )
 
 // An operation's request is JSON inside a tagged field of a DescribeCluster request, the carrier. A restore sends
@@ -23,7 +23,7 @@ type Attacher interface{ Attach(data []byte) }
 // attachmentMark separates a request from its attachment. JSON never contains it.
 const attachmentMark = 0
 
-// Detach divides a value of feature.OperationTag into the request and its attachment, which may be nil.
+// Detach divides a value of ottlatag.Operation into the request and its attachment, which may be nil.
 func Detach(value []byte) (request, attachment []byte) {
 	request, attachment, _ = bytes.Cut(value, []byte{attachmentMark})
 	return request, attachment
@@ -36,7 +36,7 @@ func send(
 	carrier := kmsg.NewPtrDescribeClusterRequest()
 	carrier.SetVersion(carrierVersion)
 	if len(attachment) == 0 {
-		carrier.UnknownTags.Set(feature.OperationTag, request)
+		carrier.UnknownTags.Set(ottlatag.Operation, request)
 		return carrier.RequestWith(ctx, to)
 	}
 	bulk := &bulkCarrier{Request: carrier, parts: append([][]byte{request, {attachmentMark}}, attachment...)}
@@ -63,7 +63,7 @@ func (c *bulkCarrier) AppendTo(dst []byte) []byte {
 	}
 	dst = c.Request.AppendTo(dst)
 	dst[len(dst)-1] = 1 // the number of tags ends the request
-	dst = binary.AppendUvarint(dst, feature.OperationTag)
+	dst = binary.AppendUvarint(dst, ottlatag.Operation)
 	dst = binary.AppendUvarint(dst, uint64(size))
 	dst = slices.Grow(dst, size)
 	for _, part := range c.parts {

@@ -2,7 +2,7 @@
 // tool that starts a backup, for example, has no Kafka request for it, and a separate HTTP port would need its own TLS,
 // authentication and ACLs. This file is the calling side, and table.go the serving side.
 //
-// An operation has a name, and JSON as its request and response. Both travel in feature.OperationTag of a
+// An operation has a name, and JSON as its request and response. Both travel in ottlatag.Operation of a
 // DescribeCluster request, so they pass through any Kafka client, its TLS and its SASL, and the broker's ACLs apply.
 // Apache Kafka skips the tag, which the caller sees as ErrUnsupported.
 //
@@ -23,13 +23,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 )
 
 // ErrUnsupported means that the broker does not have the operation.
 var ErrUnsupported = errors.New("the broker does not support this operation")
 
-// request and response are the values of feature.OperationTag.
+// request and response are the values of ottlatag.Operation.
 type (
 	request struct {
 		Name string          `json:"name"`
@@ -106,10 +106,10 @@ func call(ctx context.Context, to kmsg.Requestor, name string, req any, attachme
 	return nil
 }
 
-// Tagged returns the value of feature.OperationTag.
+// Tagged returns the value of ottlatag.Operation.
 func Tagged(tags *kmsg.Tags) (value []byte, ok bool) {
 	tags.Each(func(key uint32, v []byte) {
-		if key == feature.OperationTag {
+		if key == ottlatag.Operation {
 			value = v
 			ok = true
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/security/acl"
 )
@@ -33,7 +33,7 @@ func (c connection) Request(ctx context.Context, req kmsg.Request) (kmsg.Respons
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	if c.table != nil {
 		value, _ := operation.Tagged(&req.(*kmsg.DescribeClusterRequest).UnknownTags)
-		resp.UnknownTags.Set(feature.OperationTag, c.table.Serve(ctx, c, value))
+		resp.UnknownTags.Set(ottlatag.Operation, c.table.Serve(ctx, c, value))
 	}
 	return resp, nil
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/security/acl"
 )
 
@@ -109,7 +109,7 @@ func decodeRequest(name string, body json.RawMessage, attachment []byte, req any
 	return nil
 }
 
-// Serve runs the request in a value of feature.OperationTag, and returns the value for the response.
+// Serve runs the request in a value of ottlatag.Operation, and returns the value for the response.
 func (t *Table) Serve(ctx context.Context, caller Caller, value []byte) []byte {
 	var resp response
 	result, err := t.run(ctx, caller, value)
@@ -166,7 +166,7 @@ func (t *Table) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, e
 	select {
 	case result := <-served:
 		resp := kmsg.NewPtrDescribeClusterResponse()
-		resp.UnknownTags.Set(feature.OperationTag, result)
+		resp.UnknownTags.Set(ottlatag.Operation, result)
 		return resp, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/batch"
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 )
 
 // Voters A and B commit a topic while C is down. B then returns from an older snapshot of its disk, and elects a leader
@@ -70,26 +70,22 @@ func (f *fields) lineage() (l lineage) {
 	return l
 }
 
-const (
-	// lineageTag is the tagged field of a snapshot's header that holds the lineage. Kafka skips unknown tags.
-	lineageTag = 10_000
-	// headerTagsAt is the position of the tagged fields in a snapshot's header, after the version and the timestamp.
-	headerTagsAt = 2 + 8
-)
+// headerTagsAt is the position of the tagged fields in a snapshot's header, after the version and the timestamp.
+const headerTagsAt = 2 + 8
 
 // withLineage adds a lineage to an encoded snapshot header that has no tagged fields.
 func withLineage(header []byte, l lineage) []byte {
 	if len(l) == 0 {
 		return header
 	}
-	return appendTagged(append(header[:headerTagsAt], 1), lineageTag, appendLineage(nil, l))
+	return appendTagged(append(header[:headerTagsAt], 1), ottlatag.Lineage, appendLineage(nil, l))
 }
 
 // headerLineage returns the lineage in a snapshot's header, or nil if it has none.
 func headerLineage(header []byte) lineage {
 	f := &fields{b: header}
 	f.take(headerTagsAt + 1)
-	f = &fields{b: tagged(f.b, lineageTag)}
+	f = &fields{b: tagged(f.b, ottlatag.Lineage)}
 	l := f.lineage()
 	if !f.bad {
 		return l
@@ -160,13 +156,13 @@ func (h History) appendTo(b []byte) []byte {
 }
 
 // AddTo adds the history to the tagged fields of a Fetch request or response.
-func (h History) AddTo(tags *kmsg.Tags) { tags.Set(feature.MetadataHistoryTag, h.appendTo(nil)) }
+func (h History) AddTo(tags *kmsg.Tags) { tags.Set(ottlatag.MetadataHistory, h.appendTo(nil)) }
 
 // HistoryIn returns the history that AddTo has added, and whether there is one.
 func HistoryIn(tags *kmsg.Tags) (h History, found bool) {
 	f := &fields{}
 	tags.Each(func(tag uint32, value []byte) {
-		if tag == feature.MetadataHistoryTag {
+		if tag == ottlatag.MetadataHistory {
 			f.b = value
 		}
 	})

@@ -25,8 +25,6 @@ const (
 	// has a value for Key afterwards, and false while the cluster has not adopted the defaults. A service cannot use
 	// AlterConfigs instead, because it does not need that right, and might lock itself out.
 	MarkOperation = "secret.mark"
-	// MarkTag is the tagged field of AssignReplicasToDirs in which a broker passes a Change to the controller.
-	MarkTag = 10_170
 )
 
 // A Request marks a topic, unless somebody has set its Key.

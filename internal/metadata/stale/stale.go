@@ -31,8 +31,6 @@ const (
 	ListOperation = "stale.list"
 	// ChangeOperation takes Marks, and needs Write on their topics. A zero Mark removes the mark of its topic.
 	ChangeOperation = "stale.change"
-	// ChangeTag is the tagged field of AssignReplicasToDirs in which a broker passes Marks to the controller.
-	ChangeTag = 10_110
 	// MaxChanges keeps a change within one batch of the metadata log.
 	MaxChanges = 200
 	// MaxBytes limits the size of a stored mark, for the same reason.

@@ -23,9 +23,6 @@ const (
 	markKey      = "ottla.store"
 )
 
-// ChangeTag is the tagged field of AssignReplicasToDirs that carries a Change in JSON. Only brokers may send it.
-const ChangeTag = 10_086
-
 // Mark is what the metadata knows of the store. It is the zero value in a cluster that has never had a store.
 type Mark struct {
 	// ID names the marker. It is empty until a broker has written one.

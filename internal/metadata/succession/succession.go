@@ -24,14 +24,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-const (
-	// RequestTag is the tagged field of AssignReplicasToDirs in which a leader passes a Request to the controller.
-	RequestTag = 10_180
-	// ReplaceTag is an empty tagged field of ElectLeaders. With it, an unclean election elects its candidate
-	// (feature.CandidateTag) although the partition has a leader.
-	ReplaceTag = 10_181
-)
-
 // A Request asks the controller to end the sender's leader epoch. The controller always does, so a leader that has
 // stopped its high watermark for the request never has to learn the outcome.
 type Request struct {

@@ -3,12 +3,9 @@ package topicpolicy
 import (
 	"encoding/json"
 
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/balance"
 )
-
-// intentTag is a tagged field of CreateTopics, CreatePartitions and IncrementalAlterConfigs, with an Intent as JSON.
-// Apache Kafka skips it.
-const intentTag = 10_230
 
 // An Intent asks the controller to judge a request as one step of a larger task. The controller obeys Copies and Changes
 // only for a client with Alter or AlterConfigs on the cluster, which could also remove the rules.
@@ -35,13 +32,13 @@ type ConfigChange struct {
 // AddTo adds the intent to the tagged fields of a request.
 func (i Intent) AddTo(tags balance.Tags) {
 	value, _ := json.Marshal(i) // cannot fail for these types
-	tags.Set(intentTag, value)
+	tags.Set(ottlatag.PolicyIntent, value)
 }
 
 // ReadIntent returns the intent of a request. found is false if it has none, or one that is malformed.
 func ReadIntent(tags balance.Tags) (i Intent, found bool) {
 	tags.Each(func(tag uint32, value []byte) {
-		if tag == intentTag {
+		if tag == ottlatag.PolicyIntent {
 			found = json.Unmarshal(value, &i) == nil
 		}
 	})

@@ -63,10 +63,6 @@ type EraseRequest struct {
 	ID   string `json:"id,omitempty"` // selects one of them
 }
 
-// ChangeTag is a tagged field of AssignReplicasToDirs, which only brokers may send, and which does nothing
-// if it names no replica. It holds a Change as JSON in the request, and a ChangeResult in the response.
-const ChangeTag = 10_080
-
 // Change is a broker's request to the controller about one entry. One of its actions is set.
 type Change struct {
 	ID       model.UUID `json:"id"`

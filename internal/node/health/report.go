@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/link"
 )
@@ -62,7 +63,7 @@ func (m *Monitor) ControllerReports(ctx context.Context) []condition.Report {
 	return slices.Concat(reports...)
 }
 
-// requestReports sends a value of feature.ConditionsTag to a controller, and returns the tags of its response or nil.
+// requestReports sends a value of ottlatag.Conditions to a controller, and returns the tags of its response or nil.
 func (m *Monitor) requestReports(ctx context.Context, c *image.Controller, value string) *kmsg.Tags {
 	endpoint, ok := c.Endpoint(m.cfg.Settings.Controllers())
 	if !ok {
@@ -72,7 +73,7 @@ func (m *Monitor) requestReports(ctx context.Context, c *image.Controller, value
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.SetVersion(1)
 	req.EndpointType = controllerEndpoints
-	req.UnknownTags.Set(feature.ConditionsTag, []byte(value))
+	req.UnknownTags.Set(ottlatag.Conditions, []byte(value))
 	resp, err := link.Peer{Dial: m.cfg.DialControllers(), Addr: endpoint.Address()}.Request(ctx, req)
 	if err != nil {
 		return nil
@@ -86,7 +87,7 @@ func reportsIn(tags *kmsg.Tags) (reports []condition.Report) {
 		return nil
 	}
 	tags.Each(func(tag uint32, value []byte) {
-		if tag == feature.ConditionsTag && json.Unmarshal(value, &reports) != nil {
+		if tag == ottlatag.Conditions && json.Unmarshal(value, &reports) != nil {
 			reports = nil
 		}
 	})
@@ -135,7 +136,7 @@ func (m *Monitor) askBroker(ctx context.Context, b *image.Broker) peerReport {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	req.SetVersion(2)                                 // the first with tagged fields
 	req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // no partitions
-	req.UnknownTags.Set(feature.ConditionsTag, []byte(feature.OfNode))
+	req.UnknownTags.Set(ottlatag.Conditions, []byte(feature.OfNode))
 	resp, err := link.Peer{Dial: m.cfg.DialBrokers(), Addr: endpoint.Address()}.Request(ctx, req)
 	if err != nil {
 		return peerReport{err: err}

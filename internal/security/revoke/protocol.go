@@ -1,9 +1,5 @@
 package revoke
 
-// DisconnectTag is an Ottla tagged field of AlterUserScramCredentials, with no value. It asks the controller to end
-// the sessions of the users who get a new password. The controller confirms with the same field in its response.
-const DisconnectTag = 10_120
-
 // DescribeOperation takes a Query, and responds with the Use of a user on one broker. A broker that lacks the
 // operation does not end sessions.
 const DescribeOperation = "users.describe"

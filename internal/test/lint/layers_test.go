@@ -10,8 +10,9 @@ import (
 // import only those before a "<". A package without an entry has the place of its parent directory.
 // The table is policy: if the test fails, fix the import, not the table.
 var innerLayers = map[string]string{
-	"internal/kafka": "model keyhash producerepoch deadletter footprint < config feature condition connecttopic activity rebalance " +
-		"sharewait opentxn < batch record configcheck destructive < quota txnlog erased < wire",
+	"internal/kafka": "model keyhash producerepoch deadletter footprint ottlatag < config feature condition " +
+		"connecttopic activity rebalance sharewait opentxn < " +
+		"batch record configcheck destructive < quota txnlog erased < wire",
 	"internal/storage": "scan < format < producer < . < ballast check dump",
 	"internal/metadata": "image operation migrate status samples reportop < trash history storemark defaults gap " +
 		"backupop balance integrity mirror deleteduser slowness < secrettopic stale erasure succession topicpolicy < " +

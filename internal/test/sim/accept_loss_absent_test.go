@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 )
 
 // loseAlone stops all replicas, and lets the leader accept the loss of its i-th batch while the others,
@@ -28,7 +29,7 @@ func (s *scenario) loseAlone(i, kind int) {
 		return ""
 	})
 	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	req.UnknownTags.Set(feature.AcceptLossTag, []byte(feature.AcceptLoss))
+	req.UnknownTags.Set(ottlatag.AcceptLoss, []byte(feature.AcceptLoss))
 	topic := kmsg.AlterReplicaLogDirsRequestDirTopic{Topic: s.p.topic, Partitions: []int32{s.p.p}}
 	req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{topic}}}
 	if _, err := s.admin.request(leader.name+":9092", 2, req); err != nil {

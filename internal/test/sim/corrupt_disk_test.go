@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/batch"
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/integrity"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -387,7 +387,7 @@ func (w *world) operate(p part, meta *image.Partition) {
 // integrity requests a broker's integrity report for its replica of a partition.
 func (w *world) integrity(h *host, p part) (in integrity.Report, ok bool) {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
-	req.UnknownTags.Set(feature.IntegrityTag, nil)
+	req.UnknownTags.Set(ottlatag.Integrity, nil)
 	req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: p.topic, Partitions: []int32{p.p}}}
 	resp, err := one[*kmsg.DescribeLogDirsResponse](w.admin, h.name+":9092", 4, req)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/test/seed"
 )
 
@@ -261,7 +262,7 @@ func (l *loss) acceptLoss(choose func(batches int) int, withoutTxnIndex bool) {
 // requestAcceptance sends the request of `ottla topic accept-loss`. The caller repeats it until it takes effect.
 func (w *world) requestAcceptance(p part, h *host) {
 	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	req.UnknownTags.Set(feature.AcceptLossTag, []byte(feature.AcceptLoss))
+	req.UnknownTags.Set(ottlatag.AcceptLoss, []byte(feature.AcceptLoss))
 	req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{
 		{Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: p.topic, Partitions: []int32{p.p}}}},
 	}
@@ -274,7 +275,7 @@ func (w *world) electUnclean(p part, h *host) {
 	req.ElectionType = 1
 	req.TimeoutMillis = 1000
 	req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: p.topic, Partitions: []int32{p.p}}}
-	req.UnknownTags.Set(feature.CandidateTag, fmt.Append(nil, h.id))
+	req.UnknownTags.Set(ottlatag.Candidate, fmt.Append(nil, h.id))
 	_, _ = w.admin.request(h.name+":9092", 2, req)
 }
 

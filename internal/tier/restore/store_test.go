@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/ottlatag"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/sys/objstore"
@@ -201,7 +202,7 @@ func TestBrokerReportsAStoreInsideItsLogDirectory(t *testing.T) {
 		check(t, setStoreAtController(c, "file://"+memcluster.DataDir+"/in"))
 		wait.Until(t, "the condition", func() bool {
 			req := kmsg.NewPtrDescribeLogDirsRequest()
-			req.UnknownTags.Set(feature.ConditionsTag, []byte(feature.OfNode))
+			req.UnknownTags.Set(ottlatag.Conditions, []byte(feature.OfNode))
 			var report []byte
 			resp := must(req.RequestWith(c.Context(), c.Client().Broker(1)))
 			resp.UnknownTags.Each(func(_ uint32, value []byte) { report = value })
