@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/erasure"
 	"ottla.dev/ottla/internal/metadata/gap"
@@ -167,7 +168,7 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 		b.reconfigure(topic, img)
 	}
 	for res := range d.Configs {
-		switch erasedIn, isErasure := erasure.TopicOfResource(res); {
+		switch erasedIn, isErasure := res.TopicID(pseudotopic.Erasures); {
 		case res.Type == image.BrokerConfig, defaults.AffectsAllTopics(res):
 			// Broker configs are the defaults of all topic configs.
 			b.reconfigured(img)

@@ -8,7 +8,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/ottlatag"
-	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -51,9 +51,9 @@ func isCopied(producer int64) bool {
 func (t *table) withMirrorChanges(d *image.Delta) map[model.UUID]*Topic {
 	changed := map[model.UUID]*Topic{}
 	for res := range d.Configs {
-		id, found := mirror.TopicOfResource(res)
+		id, found := res.TopicID(pseudotopic.Mirror)
 		if !found {
-			id, found = gap.TopicOfResource(res)
+			id, found = res.TopicID(pseudotopic.Gaps)
 		}
 		if topic, hosted := t.byID.Get(string(id[:])); found && hosted {
 			changed[id] = topic

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/storage"
@@ -32,7 +33,7 @@ type deletedTopics struct {
 // apply updates the index, and returns the topics whose entries have changed.
 func (x *deletedTopics) apply(img *image.Image, d *image.Delta) (changed []model.UUID) {
 	for res := range d.Configs {
-		if id, ok := trash.IDOf(res); ok {
+		if id, ok := res.TopicID(pseudotopic.DeletedTopic); ok {
 			x.update(d.From, img, id)
 			changed = append(changed, id)
 		}

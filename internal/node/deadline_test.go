@@ -20,7 +20,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/metadata/trash"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/bubble"
@@ -266,7 +266,7 @@ func TestDeletedRecordsLeaveEveryFileWithinTheDeadline(t *testing.T) {
 				}
 				x.wantOverdue()
 				for res := range x.Running().Image().Configs() {
-					if trash.IsErasedNote(res) {
+					if res.Kind() == pseudotopic.ErasedTopic {
 						x.T.Errorf("the metadata still has %s", res.Name)
 					}
 				}

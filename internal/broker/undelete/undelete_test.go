@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/trash"
@@ -156,7 +157,7 @@ func TestThePeriodEnds(t *testing.T) {
 		}
 		c.rejects(trash.UndeleteRequest{Name: "expired"}, "no deleted topic")
 		for res := range c.Running().Image().Configs() {
-			if _, ok := trash.IDOf(res); ok {
+			if _, ok := res.TopicID(pseudotopic.DeletedTopic); ok {
 				t.Errorf("the metadata still has %v", res)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/ottlatag"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -14,7 +15,7 @@ import (
 // replica, and nobody has asked for so few. Such a topic is elastic: PlanGrowth adds replicas as brokers join, and a
 // drain (plan.go) drops the replicas for which no broker remains. A pinned partition keeps its number of replicas.
 
-// elasticKey is the key of "placement:TOPIC-ID" that marks an elastic topic.
+// elasticKey is the key of pseudotopic.Pins that marks an elastic topic.
 const elasticKey = "ottla.elastic"
 
 // RequestElastic asks Ottla's controller for an elastic topic, whatever default.replication.factor is. The requested
@@ -33,7 +34,7 @@ func ElasticRecord(topic model.UUID, elastic bool) record.Metadata {
 	if elastic {
 		value = new("true")
 	}
-	return configRecord(resourcePrefix+topic.String(), elasticKey, value)
+	return pinsResource(topic).Record(elasticKey, value)
 }
 
 // Elastic reports whether the number of a topic's replicas follows the number of brokers.
@@ -41,7 +42,7 @@ func (p Pins) Elastic() bool { return p.values[elasticKey] != "" }
 
 // HoldsPins reports whether a config resource has the pins of a topic, and not only the mark of an elastic topic.
 func HoldsPins(img *image.Image, res image.ConfigResource) bool {
-	if _, ok := PinnedTopic(res); !ok {
+	if res.Kind() != pseudotopic.Pins {
 		return false
 	}
 	values := img.Config(res)
@@ -50,8 +51,7 @@ func HoldsPins(img *image.Image, res image.ConfigResource) bool {
 
 // IsElasticRecord reports whether r is a record that ElasticRecord returns.
 func IsElasticRecord(r *record.ConfigRecord) bool {
-	_, ok := PinnedTopic(image.ConfigResource{Type: r.ResourceType, Name: r.ResourceName})
-	return ok && r.Name == elasticKey
+	return image.ResourceOf(r).Kind() == pseudotopic.Pins && r.Name == elasticKey
 }
 
 // Resizable reports whether the balancer may change the number of the partition's replicas.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -14,23 +15,19 @@ import (
 // orders-0 on two particular brokers, the balancer must leave it there, also after a controller failover. This file
 // stores that knowledge as a Pin for each partition, and temporary facts about running moves as Notes.
 
-// Pins and notes are stored as configs of topics whose names are invalid (docs/formats/ottla.md). Apache Kafka keeps
-// such records and ignores them, whereas it could not read a new type of record.
+// The keys of the pins and notes (docs/formats/ottla.md).
 const (
-	resourcePrefix = "placement:"
-
-	// The keys of "placement:TOPIC-ID".
+	// The keys of pseudotopic.Pins.
 	pinnedPrefix = "ottla.pinned."
 	inheritedKey = "ottla.inherited"
 
-	// In the cluster's resource, trackedKey and loadKey are permanent. Each of the other keys is a Note.
-	clusterResource = resourcePrefix + "cluster"
-	trackedKey      = "ottla.tracked"
-	loadKey         = "ottla.load"
-	joiningPrefix   = "ottla.joining."
-	newcomerPrefix  = "ottla.newcomer."
-	repairPrefix    = "ottla.repair."
-	throttlePrefix  = "ottla.throttle."
+	// In pseudotopic.Balancer, trackedKey and loadKey are permanent. Each of the other keys is a Note.
+	trackedKey     = "ottla.tracked"
+	loadKey        = "ottla.load"
+	joiningPrefix  = "ottla.joining."
+	newcomerPrefix = "ottla.newcomer."
+	repairPrefix   = "ottla.repair."
+	throttlePrefix = "ottla.throttle."
 )
 
 // A Pin records who chose a partition's replicas, and so which moves it is exempt from.
@@ -55,7 +52,7 @@ type Pins struct {
 
 // PinsOf returns the pins of a topic.
 func PinsOf(img *image.Image, t *image.Topic) Pins {
-	p := Pins{values: configsOf(img, resourcePrefix+t.ID.String())}
+	p := Pins{values: img.Config(pinsResource(t.ID))}
 	if !Tracked(img) {
 		p.inherited = t.NumPartitions()
 	} else if count, ok := p.values[inheritedKey]; ok {
@@ -82,22 +79,17 @@ func (p Pins) Of(partition int32) Pin {
 // PinRecord returns the record that pins or unpins a partition.
 func PinRecord(topic model.UUID, partition int32, pinned bool) record.Metadata {
 	// Unpinning stores "false" instead of removing the key, because it must also override Inherited.
-	return configRecord(resourcePrefix+topic.String(), pinnedKey(partition), new(strconv.FormatBool(pinned)))
+	return pinsResource(topic).Record(pinnedKey(partition), new(strconv.FormatBool(pinned)))
 }
 
 func pinnedKey(partition int32) string { return pinnedPrefix + strconv.Itoa(int(partition)) }
 
-// PinnedTopic returns the topic whose pins a config resource holds.
-func PinnedTopic(res image.ConfigResource) (topic model.UUID, ok bool) {
-	return res.TopicID(resourcePrefix)
-}
-
 // Tracked reports whether the cluster has started to store pins. Until then, partitions are Inherited.
-func Tracked(img *image.Image) bool { return configsOf(img, clusterResource)[trackedKey] != "" }
+func Tracked(img *image.Image) bool { return clusterValues(img)[trackedKey] != "" }
 
 // IsPermanent reports whether r is the record that makes Tracked or BornWithLoadMoves true.
 func IsPermanent(r *record.ConfigRecord) bool {
-	return r.ResourceName == clusterResource && (r.Name == trackedKey || r.Name == loadKey)
+	return image.ResourceOf(r).Kind() == pseudotopic.Balancer && (r.Name == trackedKey || r.Name == loadKey)
 }
 
 // Track returns the records that make Tracked true. The existing partitions stay Inherited, unless there
@@ -106,18 +98,18 @@ func Track(img *image.Image) (recs []record.Metadata) {
 	if img.NumBrokers() > 1 {
 		for t := range img.Topics() {
 			count := strconv.Itoa(t.NumPartitions())
-			recs = append(recs, configRecord(resourcePrefix+t.ID.String(), inheritedKey, &count))
+			recs = append(recs, pinsResource(t.ID).Record(inheritedKey, &count))
 		}
 	}
-	return append(recs, configRecord(clusterResource, trackedKey, new("true")))
+	return append(recs, clusterRecord(trackedKey, new("true")))
 }
 
 // BornWithLoadMoves reports whether the cluster was created by a release that moves partitions by load. An upgraded
 // cluster must not begin such moves unless its operator asks for them.
-func BornWithLoadMoves(img *image.Image) bool { return configsOf(img, clusterResource)[loadKey] != "" }
+func BornWithLoadMoves(img *image.Image) bool { return clusterValues(img)[loadKey] != "" }
 
 // BirthRecord returns the record that makes BornWithLoadMoves true.
-func BirthRecord() record.Metadata { return configRecord(clusterResource, loadKey, new("true")) }
+func BirthRecord() record.Metadata { return clusterRecord(loadKey, new("true")) }
 
 // A Note is the key of a fact about moves in progress. The controller removes it when they have ended.
 type Note string
@@ -145,7 +137,7 @@ func (n Note) Throttle() (t Throttle, ok bool) {
 
 // Notes returns the stored notes, in no order.
 func Notes(img *image.Image) (notes []Note) {
-	for key := range configsOf(img, clusterResource) {
+	for key := range clusterValues(img) {
 		for _, prefix := range []string{joiningPrefix, newcomerPrefix, repairPrefix, throttlePrefix} {
 			if strings.HasPrefix(key, prefix) {
 				notes = append(notes, Note(key))
@@ -156,20 +148,24 @@ func Notes(img *image.Image) (notes []Note) {
 }
 
 // Value returns the value of the note, or "" if it is not stored.
-func (n Note) Value(img *image.Image) string { return configsOf(img, clusterResource)[string(n)] }
+func (n Note) Value(img *image.Image) string { return clusterValues(img)[string(n)] }
 
 // Set returns the record that stores the note.
 func (n Note) Set(value string) record.Metadata {
-	return configRecord(clusterResource, string(n), &value)
+	return clusterRecord(string(n), &value)
 }
 
 // Remove returns the record that removes the note.
-func (n Note) Remove() record.Metadata { return configRecord(clusterResource, string(n), nil) }
+func (n Note) Remove() record.Metadata { return clusterRecord(string(n), nil) }
 
-func configsOf(img *image.Image, resource string) map[string]string {
-	return img.Config(image.ConfigResource{Type: image.TopicConfig, Name: resource})
+func pinsResource(topic model.UUID) image.ConfigResource {
+	return image.PseudoTopicFor(pseudotopic.Pins, topic.String())
 }
 
-func configRecord(resource, key string, value *string) record.Metadata {
-	return &record.ConfigRecord{ResourceType: image.TopicConfig, ResourceName: resource, Name: key, Value: value}
+func clusterValues(img *image.Image) map[string]string {
+	return img.Config(image.PseudoTopic(pseudotopic.Balancer))
+}
+
+func clusterRecord(key string, value *string) record.Metadata {
+	return image.PseudoTopic(pseudotopic.Balancer).Record(key, value)
 }

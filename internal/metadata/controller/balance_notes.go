@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -120,7 +121,7 @@ func (c *Controller) sweepNotes(env Env, brokers []balance.Broker, external bool
 // sweepPins removes the pins of deleted topics that cannot be undeleted.
 func sweepPins(img *image.Image) (recs []record.Metadata) {
 	for res, values := range img.Configs() {
-		if topic, ok := balance.PinnedTopic(res); !ok || !trash.Gone(img, topic) {
+		if topic, ok := res.TopicID(pseudotopic.Pins); !ok || !trash.Gone(img, topic) {
 			continue
 		}
 		for _, key := range slices.Sorted(maps.Keys(values)) {

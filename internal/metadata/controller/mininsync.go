@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/defaults"
@@ -66,7 +67,7 @@ func (c *Controller) minISR(img *image.Image, t *image.Topic, p *image.Partition
 }
 
 func originRecord(origin string) *record.ConfigRecord {
-	return configRecord(defaults.OriginResource(), defaults.OriginKey, origin)
+	return configRecord(image.PseudoTopic(pseudotopic.MinInsyncOrigin), defaults.OriginKey, origin)
 }
 
 func isOne(value string) bool {
@@ -107,7 +108,7 @@ func (c *Controller) followMinInsync(img *image.Image, pending []record.Metadata
 
 func adoptsDefaults(r record.Metadata) bool {
 	set, ok := r.(*record.ConfigRecord)
-	return ok && defaults.IsRecord(set)
+	return ok && image.ResourceOf(set).Kind() == pseudotopic.Defaults
 }
 
 // originWithELR returns the origin of the cluster-wide 1 that a cluster has once eligible leader replicas are enabled.
@@ -181,7 +182,7 @@ func (c *Controller) raiseMinInsync(img *image.Image) (recs []record.Metadata) {
 		}
 	}
 	raised := configRecord(image.ConfigResource{Type: image.BrokerConfig}, minInsyncKey, fmt.Sprint(c.cfg.MinInsync))
-	noOrigin := defaults.OriginResource().Record(defaults.OriginKey, nil)
+	noOrigin := image.PseudoTopic(pseudotopic.MinInsyncOrigin).Record(defaults.OriginKey, nil)
 	return append(recs, clearELR(img, []record.Metadata{raised, noOrigin})...)
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/ottlatag"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -432,7 +433,7 @@ func TestUndeletedTopicKeepsItsRoleUnlessItWasAMirror(t *testing.T) {
 			stored := w.stored()
 			w.play(t, "delete orders")
 			for res := range w.img.Configs() {
-				if _, ok := mirror.TopicOfResource(res); ok {
+				if _, ok := res.TopicID(pseudotopic.Mirror); ok {
 					t.Errorf("%v remains", res)
 				}
 			}

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/erasure"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -30,7 +31,7 @@ func (l Leftover) Follows(id erasure.ID) bool { return !l.note.Deleted || id <= 
 // Leftovers returns the leftovers of all standbys, in the order of their names.
 func Leftovers(img *image.Image) (all []Leftover) {
 	for res := range img.Configs() {
-		topic, isCopied := res.TopicID(resourcePrefix)
+		topic, isCopied := res.TopicID(pseudotopic.Copies)
 		if !isCopied || exists(img, topic) {
 			continue
 		}
@@ -58,7 +59,7 @@ func markDeletions(img *image.Image) (records []record.Metadata) {
 		return id
 	})
 	for res := range img.Configs() {
-		topic, isCopied := res.TopicID(resourcePrefix)
+		topic, isCopied := res.TopicID(pseudotopic.Copies)
 		if !isCopied {
 			continue
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/erasure"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -19,10 +20,7 @@ import (
 // (docs/formats/standby.md). The key ottla.copy.dr@CLUSTER:LOGIN has a note that this standby copies the topic. The
 // same key with /ERASURE has its progress on an erasure, such as done:9e107d9d372bb682.
 
-const (
-	resourcePrefix = "copies:" // followed by a topic ID
-	keyPrefix      = "ottla.copy."
-)
+const keyPrefix = "ottla.copy."
 
 // A note is the value of a standby's key.
 type note struct {
@@ -50,7 +48,7 @@ func (s Standby) IsByAdmin(img *image.Image, topic model.UUID) bool {
 }
 
 func resource(topic model.UUID) image.ConfigResource {
-	return image.ConfigResource{Type: image.TopicConfig, Name: resourcePrefix + topic.String()}
+	return image.PseudoTopicFor(pseudotopic.Copies, topic.String())
 }
 
 func (s Standby) key() string { return keyPrefix + string(s) }
@@ -103,7 +101,7 @@ func IsFull(img *image.Image, topics ...model.UUID) bool {
 // storedBytes returns the size of all notes. The progress does not count, because only an erasure can add to it.
 func storedBytes(img *image.Image) (size int) {
 	for res, configs := range img.Configs() {
-		if _, isCopied := res.TopicID(resourcePrefix); !isCopied {
+		if _, isCopied := res.TopicID(pseudotopic.Copies); !isCopied {
 			continue
 		}
 		for key, value := range configs {
@@ -153,7 +151,7 @@ func (c Change) Records(img *image.Image) []record.Metadata {
 // removals returns the records that remove up to MaxEntries entries of a forgotten standby, or of its removed copies.
 func (c Change) removals(img *image.Image) (records []record.Metadata) {
 	for res, configs := range img.Configs() {
-		topic, isCopied := res.TopicID(resourcePrefix)
+		topic, isCopied := res.TopicID(pseudotopic.Copies)
 		if !isCopied || !c.Forget && (exists(img, topic) || !slices.Contains(c.Removed, topic)) {
 			continue
 		}

@@ -17,6 +17,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -26,26 +27,18 @@ import (
 const Feature = "ottla.safe.defaults"
 
 const (
-	resourceName = "cluster:defaults" // no topic name contains a colon
-	releaseKey   = "ottla.defaults"
-	release      = "1.2"
+	releaseKey = "ottla.defaults"
+	release    = "1.2"
 )
 
 // Adopted reports whether the cluster has adopted the defaults. Once true, it stays true.
 func Adopted(img *image.Image) bool {
-	return img.Config(image.ConfigResource{Type: image.TopicConfig, Name: resourceName})[releaseKey] != ""
+	return img.Config(image.PseudoTopic(pseudotopic.Defaults))[releaseKey] != ""
 }
 
 // Record returns the record with which a cluster adopts the defaults.
 func Record() record.Metadata {
-	return &record.ConfigRecord{
-		ResourceType: image.TopicConfig, ResourceName: resourceName, Name: releaseKey, Value: new(release),
-	}
-}
-
-// IsRecord reports whether r is the record that Record returns.
-func IsRecord(r *record.ConfigRecord) bool {
-	return r.ResourceType == image.TopicConfig && r.ResourceName == resourceName
+	return image.PseudoTopic(pseudotopic.Defaults).Record(releaseKey, new(release))
 }
 
 // Lacking returns the sorted IDs of the registered brokers and of the voters that run Apache Kafka. A fenced broker

@@ -3,6 +3,7 @@ package defaults
 import (
 	"strings"
 
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
@@ -38,7 +39,7 @@ func TopicMinInsync(t *image.Topic) int {
 const minInsyncKey = "min.insync.replicas"
 
 // With eligible leader replicas, min.insync.replicas always has a cluster-wide value. If that is 1, the config
-// OriginKey of OriginResource tells where it came from.
+// OriginKey of pseudotopic.MinInsyncOrigin tells where it came from.
 const (
 	OriginKey      = "ottla.min.insync.replicas"
 	OriginDefault  = "default"  // the operator has set no value, so MinInsync applies
@@ -46,13 +47,10 @@ const (
 	OriginOperator = "operator"
 )
 
-// OriginResource holds OriginKey. No topic can have its name, so Apache Kafka ignores it.
-func OriginResource() image.ConfigResource {
-	return image.ConfigResource{Type: image.TopicConfig, Name: "origin:cluster"}
-}
-
 // Origin returns where a cluster-wide min.insync.replicas of 1 came from, or "" if that is unknown.
-func Origin(img *image.Image) string { return img.Config(OriginResource())[OriginKey] }
+func Origin(img *image.Image) string {
+	return img.Config(image.PseudoTopic(pseudotopic.MinInsyncOrigin))[OriginKey]
+}
 
 // MinInsyncApplies reports whether MinInsync applies to a topic with the given configs, because no value is stated.
 // ofNode is set if the node has a value of its own, which a cluster-wide value hides.
@@ -68,7 +66,8 @@ func MinInsyncApplies(img *image.Image, overrides map[string]string, ofNode bool
 
 // AffectsAllTopics reports whether a change of a config resource can change the defaults of every topic.
 func AffectsAllTopics(res image.ConfigResource) bool {
-	return res == OriginResource() || res == image.ConfigResource{Type: image.TopicConfig, Name: resourceName}
+	kind := res.Kind()
+	return kind == pseudotopic.MinInsyncOrigin || kind == pseudotopic.Defaults
 }
 
 // ObeyedBy reports whether a broker obeys the defaults. A broker of Apache Kafka may join after their adoption.

@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
@@ -27,23 +28,22 @@ import (
 const LeftoversOperation = "users.leftovers"
 
 const (
-	resourcePrefix = "deleted:" // followed by the principal; no topic name contains a colon
 	deletionsKey   = "ottla.deletions"
 	leftoverPrefix = "ottla.acl." // followed by the ID of an ACL
 )
 
 func resource(principal string) image.ConfigResource {
-	return image.ConfigResource{Type: image.TopicConfig, Name: resourcePrefix + principal}
-}
-
-// IsResource reports whether a config resource belongs to this package.
-func IsResource(res image.ConfigResource) bool {
-	return res.Type == image.TopicConfig && strings.HasPrefix(res.Name, resourcePrefix)
+	return image.PseudoTopicFor(pseudotopic.DeletedUser, principal)
 }
 
 // Changed reports whether a delta has a record of this package.
 func Changed(d *image.Delta) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(d.Configs)), IsResource)
+	for res := range d.Configs {
+		if res.Kind() == pseudotopic.DeletedUser {
+			return true
+		}
+	}
+	return false
 }
 
 // Deletions returns how often the user of a principal, such as User:ann, has been deleted.
@@ -56,7 +56,7 @@ func Deletions(img *image.Image, principal string) int {
 func Delete(img *image.Image, principals []string) (recs []record.Metadata) {
 	isDeleted := map[string]bool{}
 	for _, principal := range principals {
-		if len(resourcePrefix+principal) <= record.MaxString { // no ACL or signature can name a longer one
+		if len(resource(principal).Name) <= record.MaxString { // no ACL or signature can name a longer one
 			isDeleted[principal] = true
 			deletions := strconv.Itoa(Deletions(img, principal) + 1)
 			recs = append(recs, resource(principal).Record(deletionsKey, &deletions))

@@ -1,6 +1,7 @@
 package erasure
 
 import (
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/trash"
 )
@@ -41,7 +42,7 @@ func (e Erasure) SplitByExistence(img *image.Image) (existing Erasure, deleted [
 func all(img *image.Image, only ID, unless uint64) (list List) {
 	var values []storedValue
 	for res, configs := range img.Configs() {
-		topicID, isErasure := TopicOfResource(res)
+		topicID, isErasure := res.TopicID(pseudotopic.Erasures)
 		if !isErasure {
 			continue
 		}

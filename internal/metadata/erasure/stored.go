@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/erased"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/trash"
@@ -26,7 +27,6 @@ import (
 // has Partition.Tombstones.
 
 const (
-	resourcePrefix  = "erasures:" // followed by a topic ID
 	keyPrefix       = "ottla.erased."
 	compactPrefix   = "compact:"
 	tombstonePrefix = "tombstones:"
@@ -39,11 +39,8 @@ const (
 )
 
 func resource(topic model.UUID) image.ConfigResource {
-	return image.ConfigResource{Type: image.TopicConfig, Name: resourcePrefix + topic.String()}
+	return image.PseudoTopicFor(pseudotopic.Erasures, topic.String())
 }
-
-// TopicOfResource returns the topic whose erasures a config resource holds.
-func TopicOfResource(res image.ConfigResource) (model.UUID, bool) { return res.TopicID(resourcePrefix) }
 
 func checksum(text string) uint64 {
 	h := fnv.New64a()
@@ -180,7 +177,7 @@ type storedValue struct {
 func Select(img *image.Image, req ListRequest, visible func(topic string) bool) (list List) {
 	var values []storedValue
 	for res, configs := range img.Configs() {
-		topicID, isErasure := TopicOfResource(res)
+		topicID, isErasure := res.TopicID(pseudotopic.Erasures)
 		if !isErasure {
 			continue
 		}
@@ -234,7 +231,7 @@ func Find(img *image.Image, id ID) (_ Erasure, found bool) {
 func Obsolete(img *image.Image) (records []record.Metadata, storedBytes int) {
 	goneBytes := 0
 	for res, configs := range img.Configs() {
-		topic, isErasure := TopicOfResource(res)
+		topic, isErasure := res.TopicID(pseudotopic.Erasures)
 		switch {
 		case !isErasure:
 		case trash.Gone(img, topic):

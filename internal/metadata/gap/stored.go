@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -23,29 +24,19 @@ const KeyPrefix = "ottla.gaps."
 // Gaps are stored as the configs of a topic whose name is invalid (docs/formats/ottla.md), so no tool shows, copies or
 // alters them. That name contains the real topic's ID, so a topic that is undeleted under another name keeps its gaps.
 const (
-	resourcePrefix = "gaps:" // followed by a topic ID, or by schemasName
-
-	schemasName = "schemas"
 	schemaIDKey = "ottla.first.id"
 
 	// maxStored is how many gaps of a partition fit into a config value.
 	maxStored = 800
 )
 
-func resource(name string) image.ConfigResource {
-	return image.ConfigResource{Type: image.TopicConfig, Name: resourcePrefix + name}
+func resource(topic model.UUID) image.ConfigResource {
+	return image.PseudoTopicFor(pseudotopic.Gaps, topic.String())
 }
-
-func configRecord(name, key, value string) record.Metadata {
-	return resource(name).Record(key, &value)
-}
-
-// TopicOfResource returns the topic whose gaps a config resource holds.
-func TopicOfResource(res image.ConfigResource) (model.UUID, bool) { return res.TopicID(resourcePrefix) }
 
 // OfTopic returns the gaps of a topic, or nil.
 func OfTopic(img *image.Image, id model.UUID) Topic {
-	configs := img.Config(resource(id.String()))
+	configs := img.Config(resource(id))
 	if configs == nil {
 		return nil
 	}
@@ -62,7 +53,7 @@ func OfPartition(img *image.Image, tp model.TopicPartition) List {
 	if !ok {
 		return nil
 	}
-	configs := img.Config(resource(topic.ID.String()))
+	configs := img.Config(resource(topic.ID))
 	if configs == nil {
 		return nil
 	}
@@ -123,14 +114,14 @@ func parse(value string) (list List, valid bool) {
 func (t Topic) Records(id model.UUID) (records []record.Metadata) {
 	configs := t.Configs()
 	for _, key := range slices.Sorted(maps.Keys(configs)) {
-		records = append(records, configRecord(id.String(), key, configs[key]))
+		records = append(records, resource(id).Record(key, new(configs[key])))
 	}
 	return records
 }
 
 // Replace returns the metadata records that make these the only gaps of a topic.
 func (t Topic) Replace(img *image.Image, id model.UUID) (records []record.Metadata) {
-	res := resource(id.String())
+	res := resource(id)
 	old := img.Config(res)
 	next := t.Configs()
 	for _, key := range slices.Sorted(maps.Keys(old)) {
@@ -140,7 +131,7 @@ func (t Topic) Replace(img *image.Image, id model.UUID) (records []record.Metada
 	}
 	for _, key := range slices.Sorted(maps.Keys(next)) {
 		if next[key] != old[key] {
-			records = append(records, configRecord(id.String(), key, next[key]))
+			records = append(records, res.Record(key, new(next[key])))
 		}
 	}
 	return records
@@ -149,11 +140,11 @@ func (t Topic) Replace(img *image.Image, id model.UUID) (records []record.Metada
 // FirstSchemaID returns the lowest ID that a schema registry may assign, or 0 if the cluster has had no restore or
 // failover.
 func FirstSchemaID(img *image.Image) int {
-	id, _ := strconv.Atoi(img.Config(resource(schemasName))[schemaIDKey])
+	id, _ := strconv.Atoi(img.Config(image.PseudoTopic(pseudotopic.FirstSchemaID))[schemaIDKey])
 	return id
 }
 
 // SchemaIDRecord returns the metadata record that sets FirstSchemaID.
 func SchemaIDRecord(id int) record.Metadata {
-	return configRecord(schemasName, schemaIDKey, strconv.Itoa(id))
+	return image.PseudoTopic(pseudotopic.FirstSchemaID).Record(schemaIDKey, new(strconv.Itoa(id)))
 }

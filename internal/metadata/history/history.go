@@ -18,12 +18,12 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
 const (
-	resourceName = "cluster:history" // no topic name contains a colon
 	historyKey   = "ottla.history"
 	rehearsalKey = "ottla.rehearsal"
 )
@@ -83,9 +83,9 @@ func StartRehearsal() record.Metadata { return configRecord(rehearsalKey, new("t
 func EndRehearsal() record.Metadata { return configRecord(rehearsalKey, nil) }
 
 func value(img *image.Image, key string) string {
-	return img.Config(image.ConfigResource{Type: image.TopicConfig, Name: resourceName})[key]
+	return img.Config(image.PseudoTopic(pseudotopic.History))[key]
 }
 
 func configRecord(key string, value *string) record.Metadata {
-	return &record.ConfigRecord{ResourceType: image.TopicConfig, ResourceName: resourceName, Name: key, Value: value}
+	return image.PseudoTopic(pseudotopic.History).Record(key, value)
 }

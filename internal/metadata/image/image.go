@@ -35,9 +35,9 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 )
 
@@ -373,13 +373,31 @@ func appendPart(b []byte, s string) []byte {
 	return append(append(b, ':'), s...)
 }
 
-// TopicID returns the ID in the name of a resource in which Ottla stores state of a topic. The name is prefix and the
-// ID. ok is false for any other resource.
-func (r ConfigResource) TopicID(prefix string) (id model.UUID, ok bool) {
-	text, found := strings.CutPrefix(r.Name, prefix)
-	if !found || r.Type != TopicConfig {
+// PseudoTopic returns the resource of a kind whose name has no suffix.
+func PseudoTopic(kind pseudotopic.Kind) ConfigResource { return PseudoTopicFor(kind, "") }
+
+// PseudoTopicFor returns the resource of a kind for a topic ID, a principal or a standby, as the kind's row specifies.
+func PseudoTopicFor(kind pseudotopic.Kind, suffix string) ConfigResource {
+	return ConfigResource{Type: TopicConfig, Name: kind.Row().Prefix + suffix}
+}
+
+// ResourceOf returns the resource that a record configures.
+func ResourceOf(r *record.ConfigRecord) ConfigResource {
+	return ConfigResource{Type: r.ResourceType, Name: r.ResourceName}
+}
+
+// Kind returns the kind of a pseudo-topic, or pseudotopic.None for any other resource.
+func (r ConfigResource) Kind() pseudotopic.Kind {
+	if r.Type != TopicConfig {
+		return pseudotopic.None
+	}
+	return pseudotopic.Classify(r.Name)
+}
+
+// TopicID returns the ID in the name of a pseudo-topic of the given kind. ok is false for any other resource.
+func (r ConfigResource) TopicID(kind pseudotopic.Kind) (id model.UUID, ok bool) {
+	if r.Type != TopicConfig {
 		return id, false
 	}
-	id, err := model.ParseUUID(text)
-	return id, err == nil
+	return kind.TopicID(r.Name)
 }

@@ -19,13 +19,17 @@ import (
 func (s Standby) OwnConfigsOf(img *image.Image, topic string) map[string]string {
 	own := maps.Clone(s.TopicConfigs)
 	for key := range own {
-		own[key] = img.Config(resource(topic))[key]
+		own[key] = overridesOf(img, topic)[key]
 	}
 	return own
 }
 
 // OwnKeys returns the sorted keys of OwnConfigs that still have the stored value.
 func (t Topic) OwnKeys(img *image.Image, topic string) []string {
-	hasChanged := func(key string) bool { return img.Config(resource(topic))[key] != t.OwnConfigs[key] }
+	hasChanged := func(key string) bool { return overridesOf(img, topic)[key] != t.OwnConfigs[key] }
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.OwnConfigs)), hasChanged)
+}
+
+func overridesOf(img *image.Image, topic string) map[string]string {
+	return img.Config(image.ConfigResource{Type: image.TopicConfig, Name: topic})
 }

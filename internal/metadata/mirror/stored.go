@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -24,13 +25,8 @@ import (
 //
 // Brokers read the state from a metadata image. The controller changes it with an Edit.
 
-// The names of the config resources, and their keys.
+// The keys of the configs. Those of pseudotopic.Standbys are the names of the standbys.
 const (
-	standbysResource = "cluster:standbys" // its keys are the names of the standbys
-	standbyPrefix    = "standby:"         // followed by a name
-	topicPrefix      = "mirror:"          // followed by a topic ID
-	epochsResource   = "cluster:mirrors"
-
 	definitionKey = "ottla.standby"
 	topicKey      = "ottla.mirror"
 	partitionKey  = "ottla.partition." // followed by an index
@@ -41,50 +37,50 @@ const (
 	pieceMark = "+"
 )
 
-func resource(name string) image.ConfigResource {
-	return image.ConfigResource{Type: image.TopicConfig, Name: name}
+func standbyResource(name string) image.ConfigResource {
+	return image.PseudoTopicFor(pseudotopic.Standby, name)
+}
+
+func topicResource(id model.UUID) image.ConfigResource {
+	return image.PseudoTopicFor(pseudotopic.Mirror, id.String())
 }
 
 // IsResource reports whether a config resource belongs to this package.
 func IsResource(res image.ConfigResource) bool {
-	_, isTopic := TopicOfResource(res)
-	return isTopic || IsSecret(res) || res == resource(standbysResource) || res == resource(epochsResource)
+	switch res.Kind() {
+	case pseudotopic.Standbys, pseudotopic.Standby, pseudotopic.Mirror, pseudotopic.MirrorEpoch:
+		return true
+	default:
+		return false
+	}
 }
-
-// IsSecret reports whether a config resource holds the definition of a standby, which has its passwords.
-func IsSecret(res image.ConfigResource) bool {
-	return res.Type == image.TopicConfig && strings.HasPrefix(res.Name, standbyPrefix)
-}
-
-// TopicOfResource returns the topic whose state a config resource holds.
-func TopicOfResource(res image.ConfigResource) (model.UUID, bool) { return res.TopicID(topicPrefix) }
 
 // Names returns the sorted names of the cluster's standbys.
 func Names(img *image.Image) []string {
-	return slices.Sorted(maps.Keys(img.Config(resource(standbysResource))))
+	return slices.Sorted(maps.Keys(img.Config(image.PseudoTopic(pseudotopic.Standbys))))
 }
 
 // Find returns the definition of a standby.
 func Find(img *image.Image, name string) (s Standby, found bool) {
-	found = decode(img.Config(resource(standbyPrefix+name)), definitionKey, &s)
+	found = decode(img.Config(standbyResource(name)), definitionKey, &s)
 	return s, found
 }
 
 // OfTopic returns the state of a topic. It is zero for a topic that has no relation to another cluster.
 func OfTopic(img *image.Image, id model.UUID) (t Topic) {
-	decode(img.Config(resource(topicPrefix+id.String())), topicKey, &t)
+	decode(img.Config(topicResource(id)), topicKey, &t)
 	return t
 }
 
 // OfPartition returns the state of a partition. It is zero if nothing is stored.
 func OfPartition(img *image.Image, id model.TopicIDPartition) (p Partition) {
-	decode(img.Config(resource(topicPrefix+id.ID.String())), keyOfPartition(id.Partition), &p)
+	decode(img.Config(topicResource(id.ID)), keyOfPartition(id.Partition), &p)
 	return p
 }
 
 // OfPartitions returns the stored states of a topic's partitions, by index.
 func OfPartitions(img *image.Image, id model.UUID) map[int32]Partition {
-	configs := img.Config(resource(topicPrefix + id.String()))
+	configs := img.Config(topicResource(id))
 	partitions := map[int32]Partition{}
 	for key := range configs {
 		suffix, isPartition := strings.CutPrefix(key, partitionKey)
@@ -112,7 +108,7 @@ func TopicsOf(img *image.Image, standby string, state State) (topics []*image.To
 // topic ID, so unlike other topics it can have the ID of a deleted topic, whose logs a replica may still have.
 // FirstEpoch is above all epochs in such logs, so their records cannot be mistaken for the new mirror's.
 func FirstEpoch(img *image.Image) (epoch model.Epoch) {
-	decode(img.Config(resource(epochsResource)), firstEpochKey, &epoch)
+	decode(img.Config(image.PseudoTopic(pseudotopic.MirrorEpoch)), firstEpochKey, &epoch)
 	return epoch
 }
 
@@ -141,26 +137,26 @@ func decode(configs map[string]string, key string, into any) bool {
 // made so far. The image is not modified.
 type Edit struct {
 	img     *image.Image
-	changed map[string]map[string]string // all configs of each resource that was touched
+	changed map[image.ConfigResource]map[string]string // all configs of each resource that was touched
 }
 
 // NewEdit returns an edit without changes.
 func NewEdit(img *image.Image) *Edit {
-	return &Edit{img: img, changed: map[string]map[string]string{}}
+	return &Edit{img: img, changed: map[image.ConfigResource]map[string]string{}}
 }
 
 // configs returns the edit's modifiable copy of a resource's configs.
-func (e *Edit) configs(name string) map[string]string {
-	if e.changed[name] == nil {
-		e.changed[name] = map[string]string{}
-		maps.Copy(e.changed[name], e.img.Config(resource(name)))
+func (e *Edit) configs(res image.ConfigResource) map[string]string {
+	if e.changed[res] == nil {
+		e.changed[res] = map[string]string{}
+		maps.Copy(e.changed[res], e.img.Config(res))
 	}
-	return e.changed[name]
+	return e.changed[res]
 }
 
 // set replaces a value, or removes it if value is nil.
-func (e *Edit) set(name, key string, value any) {
-	configs := e.configs(name)
+func (e *Edit) set(res image.ConfigResource, key string, value any) {
+	configs := e.configs(res)
 	// Remove all old pieces, because the new value may have fewer.
 	for n := 0; configs[keyOfPiece(key, n)] != ""; n++ {
 		delete(configs, keyOfPiece(key, n))
@@ -192,19 +188,19 @@ func asASCII(text []byte) (escaped []byte) {
 // SetStandby adds or replaces a standby.
 func (e *Edit) SetStandby(s Standby) {
 	s.Version = Version
-	e.configs(standbysResource)[s.Name] = strconv.Itoa(Version)
-	e.set(standbyPrefix+s.Name, definitionKey, s)
+	e.configs(image.PseudoTopic(pseudotopic.Standbys))[s.Name] = strconv.Itoa(Version)
+	e.set(standbyResource(s.Name), definitionKey, s)
 }
 
 // RemoveStandby removes a standby, but not the states of its topics.
 func (e *Edit) RemoveStandby(name string) {
-	delete(e.configs(standbysResource), name)
-	clear(e.configs(standbyPrefix + name))
+	delete(e.configs(image.PseudoTopic(pseudotopic.Standbys)), name)
+	clear(e.configs(standbyResource(name)))
 }
 
 // Topic is like OfTopic.
 func (e *Edit) Topic(id model.UUID) (t Topic) {
-	decode(e.configs(topicPrefix+id.String()), topicKey, &t)
+	decode(e.configs(topicResource(id)), topicKey, &t)
 	return t
 }
 
@@ -212,15 +208,15 @@ func (e *Edit) Topic(id model.UUID) (t Topic) {
 // state.
 func (e *Edit) SetTopic(id model.UUID, t Topic) {
 	if t.State == "" {
-		e.set(topicPrefix+id.String(), topicKey, nil)
+		e.set(topicResource(id), topicKey, nil)
 		return
 	}
 	t.Version = Version
-	e.set(topicPrefix+id.String(), topicKey, t)
+	e.set(topicResource(id), topicKey, t)
 }
 
 // RemoveTopic removes all that is stored about a topic and its partitions.
-func (e *Edit) RemoveTopic(id model.UUID) { clear(e.configs(topicPrefix + id.String())) }
+func (e *Edit) RemoveTopic(id model.UUID) { clear(e.configs(topicResource(id))) }
 
 // RoleOf returns the stored state of a promoted or read-only topic that is being deleted, so that RestoreRole can bring
 // it back if the topic is undeleted. It returns nil for other topics.
@@ -229,7 +225,7 @@ func RoleOf(img *image.Image, id model.UUID) map[string]string {
 	if t.State != Promoted && t.State != ReadOnly {
 		return nil
 	}
-	role := maps.Clone(img.Config(resource(topicPrefix + id.String())))
+	role := maps.Clone(img.Config(topicResource(id)))
 	if s, found := Find(img, t.Standby); found {
 		role[sourceKey] = string(s.SourceID)
 	}
@@ -238,7 +234,7 @@ func RoleOf(img *image.Image, id model.UUID) map[string]string {
 
 // RestoreRole gives an undeleted topic the state that RoleOf has returned.
 func (e *Edit) RestoreRole(id model.UUID, role map[string]string, renamed bool) {
-	configs := e.configs(topicPrefix + id.String())
+	configs := e.configs(topicResource(id))
 	maps.Copy(configs, role)
 	delete(configs, sourceKey)
 	t := e.Topic(id)
@@ -261,42 +257,39 @@ func (e *Edit) RestoreRole(id model.UUID, role map[string]string, renamed bool) 
 // RaiseFirstEpoch raises FirstEpoch to the given epoch. It never lowers it.
 func (e *Edit) RaiseFirstEpoch(to model.Epoch) {
 	var now model.Epoch
-	decode(e.configs(epochsResource), firstEpochKey, &now)
-	e.set(epochsResource, firstEpochKey, max(now, to))
+	decode(e.configs(image.PseudoTopic(pseudotopic.MirrorEpoch)), firstEpochKey, &now)
+	e.set(image.PseudoTopic(pseudotopic.MirrorEpoch), firstEpochKey, max(now, to))
 }
 
 // Partition is like OfPartition.
 func (e *Edit) Partition(id model.TopicIDPartition) (p Partition) {
-	decode(e.configs(topicPrefix+id.ID.String()), keyOfPartition(id.Partition), &p)
+	decode(e.configs(topicResource(id.ID)), keyOfPartition(id.Partition), &p)
 	return p
 }
 
 // SetPartition replaces the state of a partition. The zero value removes it.
 func (e *Edit) SetPartition(id model.TopicIDPartition, p Partition) {
 	if p == (Partition{}) {
-		e.set(topicPrefix+id.ID.String(), keyOfPartition(id.Partition), nil)
+		e.set(topicResource(id.ID), keyOfPartition(id.Partition), nil)
 		return
 	}
-	e.set(topicPrefix+id.ID.String(), keyOfPartition(id.Partition), p)
+	e.set(topicResource(id.ID), keyOfPartition(id.Partition), p)
 }
 
 // Records returns the metadata records that make the changes.
 func (e *Edit) Records() (records []record.Metadata) {
-	for _, name := range slices.Sorted(maps.Keys(e.changed)) {
-		old := e.img.Config(resource(name))
-		next := e.changed[name]
-		add := func(key string, value *string) {
-			records = append(records,
-				&record.ConfigRecord{ResourceType: image.TopicConfig, ResourceName: name, Name: key, Value: value})
-		}
+	byName := func(a, b image.ConfigResource) int { return strings.Compare(a.Name, b.Name) }
+	for _, res := range slices.SortedFunc(maps.Keys(e.changed), byName) {
+		old := e.img.Config(res)
+		next := e.changed[res]
 		for _, key := range slices.Sorted(maps.Keys(old)) {
 			if _, stays := next[key]; !stays {
-				add(key, nil)
+				records = append(records, res.Record(key, nil))
 			}
 		}
 		for _, key := range slices.Sorted(maps.Keys(next)) {
 			if next[key] != old[key] {
-				add(key, new(next[key]))
+				records = append(records, res.Record(key, new(next[key])))
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -31,9 +32,10 @@ func TestMetadataOfVersion1(t *testing.T) {
 	var records []record.Metadata
 	for line := range strings.Lines(string(data)) {
 		f := strings.Fields(line)
-		records = append(records,
-			&record.ConfigRecord{ResourceType: image.TopicConfig, ResourceName: f[0], Name: f[1], Value: &f[2]})
-		if !IsResource(resource(f[0])) || IsSecret(resource(f[0])) != strings.Contains(line, "bootstrap.servers") {
+		res := image.ConfigResource{Type: image.TopicConfig, Name: f[0]}
+		records = append(records, res.Record(f[1], &f[2]))
+		isDefinition := res.Kind() == pseudotopic.Standby
+		if !IsResource(res) || isDefinition != strings.Contains(line, "bootstrap.servers") {
 			t.Errorf("%s is not recognized", f[0])
 		}
 	}
@@ -87,7 +89,7 @@ func TestLongValuesAreStoredInValidPieces(t *testing.T) {
 		edit := NewEdit(img)
 		edit.SetStandby(Standby{Name: "dr", Client: map[string]string{"ssl.truststore.certificates": want}})
 		img = apply(t, img, edit.Records())
-		for key, piece := range img.Config(resource("standby:dr")) {
+		for key, piece := range img.Config(standbyResource("dr")) {
 			if len(piece) > record.MaxString || !utf8.ValidString(piece) {
 				t.Errorf("%s is no valid config value", key)
 			}

@@ -21,6 +21,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/trash"
@@ -36,8 +37,7 @@ const (
 	// MaxBytes limits the size of a stored mark, for the same reason.
 	MaxBytes = 2048
 
-	resourceName = "stale:topics" // no topic can have this name
-	keyPrefix    = "ottla.stale." // followed by a topic ID
+	keyPrefix = "ottla.stale." // followed by a topic ID
 )
 
 // The values of Mark.Cause.
@@ -104,7 +104,7 @@ func (m Mark) Stored() string {
 }
 
 func storedMarks(img *image.Image) map[string]string {
-	return img.Config(image.ConfigResource{Type: image.TopicConfig, Name: resourceName})
+	return img.Config(image.PseudoTopic(pseudotopic.StaleMarks))
 }
 
 func topicID(key string) model.UUID {
@@ -128,8 +128,7 @@ func All(img *image.Image) Marks {
 // good. A change of a missing topic has no effect.
 func Records(img *image.Image, changes Marks) (records []record.Metadata) {
 	set := func(key string, value *string) {
-		r := &record.ConfigRecord{ResourceType: image.TopicConfig, ResourceName: resourceName, Name: key, Value: value}
-		records = append(records, r)
+		records = append(records, image.PseudoTopic(pseudotopic.StaleMarks).Record(key, value))
 	}
 	stored := storedMarks(img)
 	// Deleting a topic leaves its mark, which applies again after an undelete. Obsolete marks are therefore removed

@@ -14,14 +14,12 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-const (
-	resourceName = "cluster:store" // no topic name contains a colon
-	markKey      = "ottla.store"
-)
+const markKey = "ottla.store"
 
 // Mark is what the metadata knows of the store. It is the zero value in a cluster that has never had a store.
 type Mark struct {
@@ -45,7 +43,7 @@ func PlaceOf(store config.Store) string { return strings.TrimSpace(store.URL + "
 
 // Of returns the Mark in an image.
 func Of(img *image.Image) (m Mark) {
-	text := img.Config(image.ConfigResource{Type: image.TopicConfig, Name: resourceName})[markKey]
+	text := img.Config(image.PseudoTopic(pseudotopic.StoreMark))[markKey]
 	_ = json.Unmarshal([]byte(text), &m) // a cluster without the record has the zero value
 	return m
 }
@@ -53,7 +51,5 @@ func Of(img *image.Image) (m Mark) {
 // Record returns the record that stores m.
 func (m Mark) Record() record.Metadata {
 	text, _ := json.Marshal(m) // strings cannot fail to encode
-	return &record.ConfigRecord{
-		ResourceType: image.TopicConfig, ResourceName: resourceName, Name: markKey, Value: new(string(text)),
-	}
+	return image.PseudoTopic(pseudotopic.StoreMark).Record(markKey, new(string(text)))
 }

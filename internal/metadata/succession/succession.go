@@ -20,6 +20,7 @@ import (
 	"strconv"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -42,7 +43,7 @@ type Request struct {
 }
 
 func resource(topic model.UUID) image.ConfigResource {
-	return image.ConfigResource{Type: image.TopicConfig, Name: "unclean:" + topic.String()} // no topic has this name
+	return image.PseudoTopicFor(pseudotopic.UncleanElections, topic.String())
 }
 
 func key(partition int32) string { return "ottla.unclean." + strconv.Itoa(int(partition)) }

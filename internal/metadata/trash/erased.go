@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -16,19 +17,10 @@ import (
 // broker may not delete them on that evidence. The controller therefore leaves a note that the topic was erased, with
 // a key for each broker that was away, and removes each key once its broker is back.
 
-const (
-	erasedPrefix = "erased:"       // starts the name of a note's config resource
-	brokerPrefix = "ottla.broker." // followed by a broker ID
-)
+const brokerPrefix = "ottla.broker." // followed by a broker ID
 
 func erasedResource(id model.UUID) image.ConfigResource {
-	return image.ConfigResource{Type: image.TopicConfig, Name: erasedPrefix + id.String()}
-}
-
-// IsErasedNote reports whether a config resource holds the note of an erased topic.
-func IsErasedNote(res image.ConfigResource) bool {
-	_, ok := res.TopicID(erasedPrefix)
-	return ok
+	return image.PseudoTopicFor(pseudotopic.ErasedTopic, id.String())
 }
 
 // Erased reports whether a topic is known to have been deleted for good while one of its brokers was away.
@@ -76,7 +68,7 @@ func isAway(img *image.Image, id model.NodeID) bool {
 // there is any note. It takes time in proportion to all config resources.
 func EndErasedNotes(img *image.Image) (recs []record.Metadata, found bool) {
 	for res, values := range img.Configs() {
-		if !IsErasedNote(res) {
+		if res.Kind() != pseudotopic.ErasedTopic {
 			continue
 		}
 		found = true

@@ -31,15 +31,13 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // Feature is registered by the brokers that keep the logs and offsets of deleted topics. It is never
 // finalized, because Apache Kafka does not have it.
 const Feature = "ottla.undelete"
-
-// resourcePrefix starts the name of an entry's config resource. No topic name contains a colon.
-const resourcePrefix = "deleted:"
 
 // The config keys of an entry.
 const (
@@ -96,11 +94,8 @@ type Outcome struct {
 }
 
 func resource(id model.UUID) image.ConfigResource {
-	return image.ConfigResource{Type: image.TopicConfig, Name: resourcePrefix + id.String()}
+	return image.PseudoTopicFor(pseudotopic.DeletedTopic, id.String())
 }
-
-// IDOf returns the topic ID of a config resource that holds an entry. ok is false for any other resource.
-func IDOf(res image.ConfigResource) (id model.UUID, ok bool) { return res.TopicID(resourcePrefix) }
 
 // Find returns the entry of a topic ID, whether it is kept or restored.
 func Find(img *image.Image, id model.UUID) (Entry, bool) {
@@ -129,7 +124,7 @@ func newEntry(id model.UUID, values map[string]string) Entry {
 func All(img *image.Image) iter.Seq[Entry] {
 	return func(yield func(Entry) bool) {
 		for res, values := range img.Configs() {
-			if id, ok := IDOf(res); ok && !yield(newEntry(id, values)) {
+			if id, ok := res.TopicID(pseudotopic.DeletedTopic); ok && !yield(newEntry(id, values)) {
 				return
 			}
 		}
@@ -152,7 +147,7 @@ func Gone(img *image.Image, id model.UUID) bool {
 // Changed reports whether a topic starts or stops being kept in a delta.
 func Changed(d *image.Delta) bool {
 	for res := range d.Configs {
-		if id, ok := IDOf(res); ok && Kept(d.From, id) != Kept(d.To, id) {
+		if id, ok := res.TopicID(pseudotopic.DeletedTopic); ok && Kept(d.From, id) != Kept(d.To, id) {
 			return true
 		}
 	}

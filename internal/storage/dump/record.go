@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/text/human"
@@ -173,7 +174,7 @@ func hideStandby(m record.Metadata) {
 	if !ok || c.Value == nil {
 		return
 	}
-	if strings.HasPrefix(c.ResourceName, "standby:") && strings.HasPrefix(c.Name, "ottla.standby") {
+	if pseudotopic.Classify(c.ResourceName) == pseudotopic.Standby && strings.HasPrefix(c.Name, "ottla.standby") {
 		c.Value = new(fmt.Sprintf("(%d bytes hidden)", len(*c.Value)))
 	}
 }

@@ -25,7 +25,7 @@ internal/kafka/rebalance internal/kafka/sharewait internal/data/change internal/
 internal/engine/store internal/engine/event internal/engine/topology internal/engine/task internal/engine/driver
 internal/client/apply/plan internal/client/apply/manifest internal/text/secret internal/text/warnlist internal/text/errcode
 internal/kafka/configcheck internal/kafka/deadletter internal/kafka/deadletter/dialect internal/client/cutover internal/kafka/keyhash
-internal/kafka/erased internal/metadata/erasure internal/kafka/ottlatag
+internal/kafka/erased internal/metadata/erasure internal/kafka/ottlatag internal/kafka/pseudotopic
 internal/metadata/secrettopic internal/metadata/deleteduser internal/text/finding internal/text/yamltext internal/text/sqlname
 `
 

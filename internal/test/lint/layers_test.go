@@ -11,7 +11,7 @@ import (
 // The table is policy: if the test fails, fix the import, not the table.
 var innerLayers = map[string]string{
 	"internal/kafka": "model keyhash producerepoch deadletter footprint ottlatag < config feature condition " +
-		"connecttopic activity rebalance sharewait opentxn < " +
+		"connecttopic activity rebalance sharewait opentxn pseudotopic < " +
 		"batch record configcheck destructive < quota txnlog erased < wire",
 	"internal/storage": "scan < format < producer < . < ballast check dump",
 	"internal/metadata": "image operation migrate status samples reportop < trash history storemark defaults gap " +

@@ -7,10 +7,9 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
-	"ottla.dev/ottla/internal/metadata/mirror"
-	"ottla.dev/ottla/internal/metadata/trash"
 )
 
 // A restore point includes the cluster's metadata: topics, configs, ACLs and users. Some of it, such as SCRAM
@@ -37,17 +36,10 @@ func EncodeMetadata(img *image.Image) (public, secret []byte, found Secrets) {
 	return public, secret, found
 }
 
-// leftOut reports whether a record is useless for a restore. That is true of the configs that keep a deleted topic for
-// undeletion, because a point lacks that topic's records. It is also true of the definition of a standby (a link that
-// copies another cluster), whose passwords are safest if they are not stored at all.
+// leftOut reports whether a record is useless for a restore, or is safest if it is not stored at all.
 func leftOut(r record.Metadata) bool {
 	c, ok := r.(*record.ConfigRecord)
-	if !ok {
-		return false
-	}
-	res := image.ConfigResource{Type: c.ResourceType, Name: c.ResourceName}
-	_, deleted := trash.IDOf(res)
-	return deleted || trash.IsErasedNote(res) || mirror.IsSecret(res)
+	return ok && image.ResourceOf(c).Kind().Row().Restore == pseudotopic.NotBackedUp
 }
 
 // note reports whether a record is secret, and if so adds it to s.

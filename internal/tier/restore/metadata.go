@@ -11,10 +11,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/deadletter"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/pseudotopic"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/defaults"
-	"ottla.dev/ottla/internal/metadata/deleteduser"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
@@ -203,19 +203,17 @@ func (c *converter) replicationFactor(topic string, factor int) int {
 // config returns the new form of a config. It returns nil for the configs that refer to the old brokers, to their
 // replica moves or to their store. An empty case keeps the config.
 func (c *converter) config(r *record.ConfigRecord) record.Metadata {
-	_, isPin := balance.PinnedTopic(image.ConfigResource{Type: r.ResourceType, Name: r.ResourceName})
+	if kind := image.ResourceOf(r).Kind(); kind != pseudotopic.None {
+		if !c.keeps(kind, r) {
+			return nil
+		}
+		return r
+	}
 	switch {
-	case defaults.IsRecord(r), balance.IsElasticRecord(r):
-	// A cluster of another size gets its min.insync.replicas from its properties, so an operator's choice ends there.
-	case r.Name == defaults.OriginKey && (!c.resized() || defaults.Origin(c.old) == defaults.OriginDefault):
-	case deleteduser.IsResource(image.ConfigResource{Type: r.ResourceType, Name: r.ResourceName}):
-	// Pins exclude partitions from balancing. They stay only in a cluster of the same size, which keeps the assignments.
-	case balance.IsPermanent(r), isPin && !c.resized():
 	case strings.HasSuffix(r.Name, throttledSuffix), r.Name == balance.TaskKey:
 		return nil
 	case r.ResourceType == image.TopicConfig:
-		_, exists := c.old.Topic(r.ResourceName) // a topic that awaits its undeletion has only configs
-		// This also leaves out the erasures, which planErasures adds together with those in the store.
+		_, exists := c.old.Topic(r.ResourceName) // false for a pseudo-topic of a later release
 		if !exists || !c.restores(r.ResourceName) || needsTiering(r.Name) && !c.Tiering {
 			return nil
 		}
@@ -234,6 +232,32 @@ func (c *converter) config(r *record.ConfigRecord) record.Metadata {
 		return c.clusterMinInsync(r)
 	}
 	return r
+}
+
+// keeps reports whether the new cluster gets a record of a pseudo-topic. The kinds that are rebuilt get their new
+// records from historyRecords, planGaps and planErasures.
+func (c *converter) keeps(kind pseudotopic.Kind, r *record.ConfigRecord) bool {
+	fate := kind.Row().Restore
+	return fate == pseudotopic.Kept || fate == pseudotopic.Filtered && c.filter(kind)(r)
+}
+
+// filter returns the function that chooses the records of a kind whose fate is pseudotopic.Filtered, or else nil.
+func (c *converter) filter(kind pseudotopic.Kind) func(*record.ConfigRecord) bool {
+	switch kind {
+	case pseudotopic.MinInsyncOrigin:
+		// A cluster of another size gets its min.insync.replicas from its properties, so the origin is kept only
+		// if no operator has chosen the value.
+		return func(*record.ConfigRecord) bool {
+			return !c.resized() || defaults.Origin(c.old) == defaults.OriginDefault
+		}
+	case pseudotopic.Pins:
+		// Pins stay only in a cluster of the same size, which keeps the assignments.
+		return func(r *record.ConfigRecord) bool { return !c.resized() || balance.IsElasticRecord(r) }
+	case pseudotopic.Balancer:
+		return balance.IsPermanent // the other records describe the old cluster's moves
+	default:
+		return nil
+	}
 }
 
 // needsTiering reports whether a topic config applies only with tiered storage.

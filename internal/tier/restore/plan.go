@@ -141,18 +141,21 @@ func NewPlan(ctx context.Context, req *Request) (*Plan, error) {
 			p.Newer++
 		}
 	}
+	return p, p.derive(ctx)
+}
 
-	// Derive the new cluster from the Agreement and the point.
+// derive computes the new cluster from the Agreement and the point.
+func (p *Plan) derive(ctx context.Context) (err error) {
 	if p.New, err = convert(&p.Agreement, p.Old); err != nil {
-		return nil, fmt.Errorf("converting the metadata of the backup: %w", err)
+		return fmt.Errorf("converting the metadata of the backup: %w", err)
 	}
 	if err := p.listPartitions(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	if err := p.planGaps(ctx); err != nil {
-		return nil, err
+		return err
 	}
-	return p, p.planErasures(ctx, p.Joins && (len(p.Nodes()) > 1 || p.disks.complete))
+	return p.planErasures(ctx, p.Joins && (len(p.Nodes()) > 1 || p.disks.complete))
 }
 
 // findStarted returns the restore that the node belongs to, or nil. A restore that was interrupted on the node's disks

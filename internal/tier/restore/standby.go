@@ -9,8 +9,8 @@ import (
 // Otherwise the restored cluster and the original could both copy the same source and claim the same promotion. The
 // link's checkpoints would also be wrong, because they describe logs without the markers and gaps that a restore adds.
 //
-// The converter (metadata.go) drops the link's configs, like all topic configs that belong to no existing topic. This
-// file only lists the consequences, for the plan that the user sees.
+// The converter (metadata.go) drops the link's configs, as the table in package pseudotopic specifies. This file only
+// lists the consequences, for the plan that the user sees.
 
 // DroppedStandbys returns the names of the old cluster's standbys.
 func (p *Plan) DroppedStandbys() []string { return mirror.Names(p.Old) }
