@@ -54,9 +54,10 @@ type Row struct {
 
 // table is never modified. Its prefixes are stored, so they cannot change.
 var table = [numKinds]Row{
+	// These facts are still true of a restored cluster, which has the same topic IDs, users and ACLs.
 	Defaults:    {"cluster:defaults", NoSuffix, Kept, Local},
 	DeletedUser: {"deleted:", Principal, Kept, Local},
-	StaleMarks:  {"stale:topics", NoSuffix, Dropped, Local},
+	StaleMarks:  {"stale:topics", NoSuffix, Kept, Local},
 
 	// Some of these records hold only for the old number of brokers, or for the old cluster's moves.
 	MinInsyncOrigin: {"origin:cluster", NoSuffix, Filtered, Local},

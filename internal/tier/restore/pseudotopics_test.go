@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/erasure"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/stale"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
@@ -83,6 +84,19 @@ func TestARestoreTreatsEachKindAsItsFateSays(t *testing.T) {
 			if isBackedUp == (row.Restore == pseudotopic.NotBackedUp) {
 				t.Errorf("%s has the fate %d; is it in a backup? %v", res.Name, row.Restore, isBackedUp)
 			}
+		}
+	})
+}
+
+// A topic that was out of date at the backup is still out of date after the restore. Without its mark, SQL would return
+// its old rows, and no connector marks it again if the connector was deleted or a cut-over has set the mark.
+func TestARestoreKeepsTheMarksOfStaleTopics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		plan := planOfOneTopic(t)
+		want := stale.Marks{"t": {Connector: "shop", Namespace: "public", Table: "t", Cause: stale.Suspended}}
+		addToPoint(t, plan, stale.Records(plan.Old, want))
+		if got := stale.All(plan.New); !maps.Equal(got, want) {
+			t.Errorf("the restored cluster has the marks %v, want %v", got, want)
 		}
 	})
 }
