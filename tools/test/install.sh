@@ -58,6 +58,23 @@ debian_packages() {
 
 can_install() { have apt-get && [ "$(id -u)" = 0 ]; }
 
+# apt_get SECONDS ARGUMENT... runs apt-get for at most that long. It first waits for the apt-get of another ./test,
+# because apt-get update fails at once if the lists are locked.
+apt_get() {
+  DEBIAN_FRONTEND=noninteractive flock "$cache/apt.lock" \
+    timeout "$1" apt-get -qq -o DPkg::Lock::Timeout=300 "${@:2}" >"$logs/apt" 2>&1
+}
+
+# apt_install ARGUMENT... updates the lists of packages once in a run, and runs apt-get install. The former lists may
+# suffice, so a failed update is no error.
+apt_install() {
+  [ -e "$logs/updated" ] || apt_get 300 -o Acquire::Retries=0 update
+  : >"$logs/updated"
+  apt_get 1800 install --no-install-recommends -y "$@" && return 0
+  tail -n 5 "$logs/apt"
+  return 1
+}
+
 # install NAME... installs the programs and headers that are not present, or makes the run incomplete.
 install() {
   local packages
@@ -65,17 +82,25 @@ install() {
   [ -n "$packages" ] || return 0
   if can_install; then
     say "installing with apt, for the whole machine: $packages"
-    local -x DEBIAN_FRONTEND=noninteractive
     # shellcheck disable=SC2086 # one word for each package
-    { timeout 300 apt-get -qq update && timeout 1800 apt-get -qq install --no-install-recommends -y $packages; } \
-      >"$logs/apt" 2>&1 && return 0
-    tail -n 5 "$logs/apt"
+    apt_install $packages && return 0
   fi
   if have apt-get; then
     incomplete "Debian packages" "sudo apt-get install --no-install-recommends $packages"
   else
     incomplete programs "install what Debian has in these packages: $packages"
   fi
+}
+
+# A run of selected tests does not upgrade PostgreSQL, because it would wait for apt-get update each time.
+upgrades_postgres() { can_install && have pg_ctlcluster && [ ${#selection[@]} = 0 ]; }
+
+# upgrade_postgres installs Debian's newest patch release, because even a patch release can change what the system
+# catalogs contain. An offline machine keeps its release.
+upgrade_postgres() {
+  upgrades_postgres || return 0
+  apt_install --only-upgrade '^postgresql-(client-)?[0-9]+$' ||
+    say "cannot upgrade PostgreSQL; testing the installed one"
 }
 
 # has_runtime NAME makes the run incomplete unless the machine has the required release of a runtime, or a later one.
@@ -120,6 +145,7 @@ install_systems() {
   [ -e "$logs/installed" ] && return 0
   : >"$logs/installed"
   install "${systems[@]}"
+  upgrade_postgres
   local name
   for name in "${runtimes[@]}"; do has_runtime "$name"; done
   node_tools
@@ -134,6 +160,9 @@ announce_installation() {
   say "Go modules, Kafka's jars, Python and npm packages, and databases from conda-forge are downloaded on first use,"
   say "into the caches of Go, Maven, pip, npm and micromamba, and into $cache."
   if [ "$(id -u)" = 0 ]; then say "PostgreSQL does not run as root, so its builds go into /var/cache/ottla-test."; fi
+  if upgrades_postgres; then
+    say "If Debian has a newer patch release of PostgreSQL, apt installs it and restarts the machine's own clusters."
+  fi
   if [ -n "$packages" ] && can_install; then
     say "These Debian packages will be installed. To avoid that, interrupt now and run ./test quick:"
     say "$packages"

@@ -256,7 +256,7 @@ main() {
   local deadline='' omitted='' remaining
   have go || { printf 'Go 1.27 or newer is required\n' >&2; return 2; }
   choose "$@" || return
-  mkdir -p "$logs" "$cache/bin" && rm -f "$logs"/{skipped,incomplete,installed,stopped} || return 1
+  mkdir -p "$logs" "$cache/bin" && rm -f "$logs"/{skipped,incomplete,installed,updated,stopped} || return 1
   commit=$(clean_commit)
   content=$(content_id)
   remaining=" $(xargs <<<"$shards $steps") "

@@ -247,6 +247,19 @@ func TestScriptIsIncompleteIfItCannotInstall(t *testing.T) {
 	r.expectIncomplete("missing micromamba")
 }
 
+func TestScriptUpgradesPostgresIfItCan(t *testing.T) {
+	r := newScriptRepo(t)
+	r.standIn(r.bin, "apt-get", `echo "$*" >>"$HOME/apt"; exit 1`) // the machine is offline
+	if out := r.mustRun("./test"); !strings.HasSuffix(out, "all good\n") {
+		t.Errorf("a failed upgrade affects the run:\n%s", out)
+	}
+	r.mustRun("rm " + filepath.Join(r.bin, "kcat") + " && ./test")
+	calls := r.mustRun(`cat "$HOME/apt"`)
+	if strings.Count(calls, " update\n") != 2 || strings.Count(calls, "--only-upgrade") != 2 {
+		t.Errorf("want one update and one upgrade in each of two runs, got:\n%s", calls)
+	}
+}
+
 // Go reuses a result only while the variables that the test has read keep their values.
 func TestScriptChangesTheKeysOfCachedResults(t *testing.T) {
 	r := newScriptRepo(t)
