@@ -53,8 +53,8 @@ var catalogRules = map[string]catalogRule{
 
 	"pg_class": {
 		ignored: `reltype relfilenode relpages reltuples relallvisible relallfrozen reltoastrelid relhasindex relkind
-			relnatts relchecks relhasrules relhastriggers relhassubclass relispartition relrewrite relfrozenxid
-			relminmxid relam relreplident reloptions`,
+			relnatts relchecks relhasrules relhastriggers relhassubclass relispartition relrewrite relam
+			relreplident reloptions`,
 		table: `coalesce((SELECT indrelid FROM pg_index WHERE indexrelid = x.oid),
 			CASE WHEN x.relispartition THEN pg_partition_root(x.oid)::oid END)`,
 		aclKind: `CASE x.relkind WHEN 'S' THEN 's' ELSE 'r' END`,
@@ -79,7 +79,7 @@ var catalogRules = map[string]catalogRule{
 	},
 	"pg_attribute": {
 		ignored: `attrelid atttypid atttypmod attlen attnum attndims attcacheoff attbyval attalign atthasdef
-			atthasmissing attmissingval attisdropped attinhcount attstorage attstattarget attcollation`,
+			atthasmissing attmissingval attisdropped attinhcount attstorage attstattarget attcollation attoptions`,
 		table:   "x.attrelid",
 		where:   `x.attnum > 0 AND NOT x.attisdropped AND t.relkind NOT IN ('i', 'I', 'S')`,
 		aclKind: "'c'",
@@ -92,6 +92,8 @@ var catalogRules = map[string]catalogRule{
 			"storage":           `(SELECT nullif(x.attstorage, typstorage) FROM pg_type WHERE oid = x.atttypid)`,
 			"statistics target": `nullif(x.attstattarget, -1)`,
 			attrInherited:       `NOT x.attislocal`,
+			// The server keeps the column's version in the option pg_attver. No option of a user has that prefix.
+			"attoptions": `(SELECT array_agg(e ORDER BY e COLLATE "C") FROM unnest(x.attoptions) e WHERE e !~ '^pg_')`,
 		},
 	},
 	"pg_constraint": {
@@ -176,7 +178,7 @@ var catalogRules = map[string]catalogRule{
 	},
 	"pg_publication_rel": {ignored: "prattrs prqual"}, // see publicationFilter
 	"pg_subscription": {
-		ignored: "subdbid subskiplsn",
+		ignored: "subdbid subretentionactive subconflictlogrelid",
 		where:   `x.subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())`,
 	},
 	"pg_inherits":             {ignored: "inhseqno"}, // it orders the rows
@@ -269,6 +271,8 @@ func (c *systemCatalog) attributes() (all []attribute) {
 		value := "x." + cutover.Postgres.Quote(column.name)
 		switch {
 		case slices.Contains(ignored, column.name), column.sqlType == "pg_node_tree" && hasDefinition:
+		// A WAL position or a transaction ID, such as pg_attribute.attversion, comes from the history of one server.
+		case column.sqlType == "pg_lsn", column.sqlType == "xid":
 		case column.sqlType == "oid" && strings.HasSuffix(column.name, "owner"):
 			all = append(all, attribute{name: cutover.AttrOwner, expression: "pg_get_userbyid(" + value + ")"})
 		case column.sqlType == "aclitem[]" && c.aclKind != "":
