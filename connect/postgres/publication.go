@@ -108,13 +108,24 @@ func (r *review) coverage(p *publication) {
 
 // addTableSQL returns the statements that publish a table without making its UPDATE and DELETE fail.
 func (r *review) addTableSQL(p *publication, t tableInfo) string {
+	add := "ALTER PUBLICATION " + quote(r.publication) + " ADD TABLE " + publishedName(t) + ";"
+	if named, isExcepted := p.tables[r.server.excepted[t.oid]]; isExcepted {
+		t = named // all its partitions become published, so each needs its remedy
+		add = sqlComment(r.removeExceptStep(named))
+	}
 	remedies, complete := r.remedies(p, t)
 	if !complete {
 		return remedies
 	}
 	remedies = strings.TrimSpace(remedies + " " + r.rootRemedy(p, t))
-	return when(remedies != "", remedies+" ") + "ALTER PUBLICATION " + quote(r.publication) + " ADD TABLE " +
-		publishedName(t) + ";"
+	return when(remedies != "", remedies+" ") + add
+}
+
+// removeExceptStep returns the instruction that publishes a table that EXCEPT names. It is no complete statement,
+// because PostgreSQL can only replace the whole list: the statement for one table would undo that for another.
+func (r *review) removeExceptStep(named tableInfo) string {
+	return fmt.Sprintf("remove %s from the EXCEPT list with ALTER PUBLICATION %s SET ALL TABLES EXCEPT (...)",
+		named.id, quote(r.publication))
 }
 
 // families reports the captured tables whose changes the stream has under the name of a partition,

@@ -15,8 +15,8 @@ type server struct {
 	readAt              time.Time // the local time just before the catalog was read
 	version             int
 	standby             bool
-	walLevel            string
-	replicates, creates bool // the role's rights
+	walLevel            string // see usableWALLevel
+	replicates, creates bool   // the role's rights
 	superuser           bool
 	slots, maxSlots     int
 	maxSenders          int
@@ -36,7 +36,8 @@ type server struct {
 	viaRoot         bool               // it has publish_via_partition_root
 	sendsStored     bool               // it has publish_generated_columns
 	operations      string             // the published operations, as letters from "cudt"
-	listed          map[uint32]listing // its entries, by table OID
+	listed          map[uint32]listing // the entries that publish a table, by table OID
+	excepted        map[uint32]uint32  // from each table that EXCEPT leaves out to the table that the clause names
 	schemas         map[string]uint32  // the OIDs of its entries for whole schemas
 
 	paired       bool // it has an insert publication (see inserts.go), so the connector adds its tables
@@ -52,7 +53,10 @@ type listing struct {
 
 // hasMember reports whether the publication has a table, other than through an ancestor.
 func (srv *server) hasMember(t tableInfo) bool {
-	return !t.unlogged && (srv.allTables || srv.listed[t.oid].oid != 0 || srv.schemas[t.id.Namespace] != 0)
+	if t.unlogged || srv.excepted[t.oid] != 0 {
+		return false
+	}
+	return srv.allTables || srv.listed[t.oid].oid != 0 || srv.schemas[t.id.Namespace] != 0
 }
 
 // published returns the publication as it is.
@@ -81,7 +85,7 @@ const oldestXID = "txid_snapshot_xmin(txid_current_snapshot())"
 // serverQuery selects the settings, the role's rights and the options of publication $1. Amazon RDS grants replication
 // through a role, and hosted services have their own superuser roles. to_json reads the columns that older versions of
 // PostgreSQL lack without causing an error.
-const serverQuery = `SELECT current_setting('server_version_num')::int, pg_is_in_recovery(), current_setting('wal_level'),
+const serverQuery = `SELECT current_setting('server_version_num')::int, pg_is_in_recovery(), ` + usableWALLevel + `,
 		rolsuper OR rolreplication OR EXISTS (SELECT FROM pg_roles WHERE rolname = 'rds_replication' AND pg_has_role(oid, 'MEMBER')),
 		has_database_privilege(current_database(), 'CREATE'),
 		rolsuper OR EXISTS (SELECT FROM pg_roles WHERE rolname IN ('rds_superuser', 'cloudsqlsuperuser', 'alloydbsuperuser', 'azure_pg_admin', 'neon_superuser', 'supabase_privileged_role')
@@ -119,6 +123,7 @@ func (srv *server) read(ctx context.Context, conn *pgx.Conn, s *settings) error 
 	if srv.tables, err = listTables(ctx, conn, s); err != nil {
 		return err
 	}
+	srv.exceptPartitions()
 	var captured []uint32
 	for _, t := range srv.tables {
 		if s.captures(t.id) {
@@ -135,13 +140,21 @@ func (srv *server) read(ctx context.Context, conn *pgx.Conn, s *settings) error 
 // transaction's snapshot and shows the newest state.
 func (srv *server) readEntries(ctx context.Context, conn *pgx.Conn) error {
 	srv.listed = map[uint32]listing{}
+	srv.excepted = map[uint32]uint32{}
 	srv.schemas = map[string]uint32{}
 	var table uint32
 	var entry listing
-	rows, _ := conn.Query(ctx, `SELECT prrelid, r.oid, to_json(r)->>'prattrs' IS NOT NULL,
-		to_json(r)->>'prqual' IS NOT NULL FROM pg_publication_rel r WHERE prpubid = $1`, srv.publicationOID) // ForEachRow returns the error
-	_, err := pgx.ForEachRow(rows, []any{&table, &entry.oid, &entry.hasColumns, &entry.hasFilter}, func() error {
-		srv.listed[table] = entry
+	var isExcept bool
+	const query = `SELECT prrelid, r.oid, to_json(r)->>'prattrs' IS NOT NULL, to_json(r)->>'prqual' IS NOT NULL,
+		coalesce(to_json(r)->>'prexcept' = 'true', false) FROM pg_publication_rel r WHERE prpubid = $1`
+	rows, _ := conn.Query(ctx, query, srv.publicationOID) // ForEachRow returns the error
+	fields := []any{&table, &entry.oid, &entry.hasColumns, &entry.hasFilter, &isExcept}
+	_, err := pgx.ForEachRow(rows, fields, func() error {
+		if isExcept {
+			srv.excepted[table] = table
+		} else {
+			srv.listed[table] = entry
+		}
 		return nil
 	})
 	if err != nil || srv.version < version15 {
@@ -155,4 +168,20 @@ func (srv *server) readEntries(ctx context.Context, conn *pgx.Conn) error {
 		return nil
 	})
 	return err
+}
+
+// exceptPartitions adds the partitions of a table under EXCEPT to srv.excepted, because only their root has an entry.
+// An inheriting table has an entry of its own, or else it is published.
+func (srv *server) exceptPartitions() {
+	if len(srv.excepted) == 0 {
+		return
+	}
+	p := srv.published()
+	for _, t := range srv.tables {
+		for _, ancestor := range p.ancestors(t) {
+			if t.partition && srv.excepted[ancestor.oid] == ancestor.oid {
+				srv.excepted[t.oid] = ancestor.oid
+			}
+		}
+	}
 }

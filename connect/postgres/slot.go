@@ -35,10 +35,16 @@ type slotState struct {
 
 const currentLSN = `(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END)`
 
-// ifLogical wraps an expression for a position of the WAL, which becomes 0 unless wal_level is logical. Aurora rejects
-// such an expression until logical replication is on, and validation must get far enough to print Aurora's remedy.
+// usableWALLevel is the SQL expression for the wal_level that is in effect once the connector has its slot. From
+// PostgreSQL 19 on, a primary raises effective_wal_level from replica to logical while it has a logical slot. A standby
+// has the level of its primary. Earlier versions lack that setting.
+const usableWALLevel = `CASE WHEN current_setting('effective_wal_level', true) = 'replica' AND NOT pg_is_in_recovery()
+	THEN 'logical' ELSE coalesce(current_setting('effective_wal_level', true), current_setting('wal_level')) END`
+
+// ifLogical wraps an expression for a position of the WAL, which becomes 0 unless usableWALLevel is logical. Aurora
+// rejects such an expression until logical replication is on, and validation must get far enough to print its remedy.
 func ifLogical(position string) string {
-	return "(CASE WHEN current_setting('wal_level') = 'logical' THEN " + position + " ELSE '0/0' END)::text"
+	return "(CASE WHEN " + usableWALLevel + " = 'logical' THEN " + position + " ELSE '0/0' END)::text"
 }
 
 func dropSlotSQL(slot string) string {

@@ -119,7 +119,7 @@ func (r *review) unfitness(p *publication, t tableInfo) string {
 		d.add("row-level security may hide its rows", when(t.rowSecurity, "ALTER ROLE "+r.user+" BYPASSRLS;"))
 	}
 	if r.streams() && !p.covers(t) {
-		r.checkPublishable(&d, t)
+		r.checkPublishable(&d, p, t)
 	}
 	return d.reason()
 }
@@ -174,10 +174,12 @@ func (r *review) checkIdentity(d *defects, p *publication, t tableInfo) {
 }
 
 // checkPublishable checks that the connector can add a table to the publication.
-func (r *review) checkPublishable(d *defects, t tableInfo) {
+func (r *review) checkPublishable(d *defects, p *publication, t tableInfo) {
 	srv := &r.server
 	add := "ALTER PUBLICATION " + quote(r.publication) + " ADD TABLE " + publishedName(t) + ";"
 	switch {
+	case srv.excepted[t.oid] != 0:
+		d.addStep("the publication lacks it", r.removeExceptStep(p.tables[srv.excepted[t.oid]]))
 	case srv.allTables:
 	case !srv.publication && (!srv.creates || r.cfg.String(autocreateProperty) == "disabled"):
 	// Validation prints the statement with which a superuser creates the publication. It must name this table.

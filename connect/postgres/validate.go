@@ -156,8 +156,11 @@ func (r *review) tableNames(match func(tableInfo) bool) string {
 // perTable reports a problem that some tables have, with the statement that fixes each.
 func (r *review) perTable(warning bool, property, message string, fix func(t tableInfo) string) {
 	var statements []string
+	seen := map[string]bool{}
 	for _, t := range r.server.tables {
-		if statement := fix(t); statement != "" {
+		// The partitions of a table can share one statement.
+		if statement := fix(t); statement != "" && !seen[statement] {
+			seen[statement] = true
 			statements = append(statements, statement)
 		}
 	}
@@ -242,8 +245,8 @@ func (r *review) replication() {
 	srv := &r.server
 	slot := r.server.slot
 	if srv.walLevel != "logical" {
-		r.fail("database.hostname", "wal_level is %s, but must be logical; %s",
-			srv.walLevel, srv.hosting.enableLogical())
+		r.fail("database.hostname", "wal_level is %s, but must be logical; %s%s",
+			srv.walLevel, when(srv.standby, "on the primary, "), srv.hosting.enableLogical())
 	}
 	if srv.standby && srv.version < 160000 {
 		r.fail("database.hostname",

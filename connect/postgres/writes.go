@@ -95,9 +95,13 @@ func (r *review) remedy(t tableInfo) (statement string, complete bool) {
 	case t.usableKey:
 		return alter + "DEFAULT;", true
 	}
-	// Keep the table's name from ending the SQL comment or opening a nested comment.
-	name := strings.NewReplacer("*/", "* /", "/*", "/ *").Replace(t.id.String())
-	return "/* " + name + " has a virtual generated column, so it needs a primary key that is not deferrable */", false
+	const needsKey = " has a virtual generated column, so it needs a primary key that is not deferrable"
+	return sqlComment(t.id.String() + needsKey), false
+}
+
+// sqlComment returns a comment in SQL. A name in the text can neither end it nor open a nested comment.
+func sqlComment(text string) string {
+	return "/* " + strings.NewReplacer("*/", "* /", "/*", "/ *").Replace(text) + " */"
 }
 
 // remedies returns the remedies for a table and its partitions.
