@@ -121,7 +121,8 @@ func TestAdvisedStatementsFreeAPlanOfAFormerTable(t *testing.T) {
 
 func TestAdvisedGrantsLetACutoverCopyLargeObjects(t *testing.T) {
 	suite.Slow(t)
-	c := newRigWithRoles(t, `SET ROLE app; CREATE TABLE files (id int PRIMARY KEY, content oid);
+	c := newRigWithRoles(t, testbed.StartPostgres(t),
+		`SET ROLE app; CREATE TABLE files (id int PRIMARY KEY, content oid);
 		INSERT INTO files VALUES (1, lo_from_bytea(70001, 'one')), (2, lo_from_bytea(70002, 'two'));
 		GRANT UPDATE ON LARGE OBJECT 70002 TO clerk WITH GRANT OPTION;
 		GRANT SELECT ON files TO capture; CREATE PUBLICATION shop FOR TABLE files`)

@@ -19,9 +19,12 @@ type copyRig struct {
 
 func newCopyRig(t *testing.T, statements ...string) copyRig {
 	t.Helper()
-	testbed.Require(t)
+	return newCopyRigOn(t, testbed.StartPostgres(t), statements...)
+}
+
+func newCopyRigOn(t *testing.T, pg *testbed.Postgres, statements ...string) copyRig {
+	t.Helper()
 	testbed.Program(t, "psql")
-	pg := testbed.StartPostgres(t)
 	pg.Exec("postgres", "CREATE DATABASE shop", "CREATE DATABASE replica")
 	pg.Exec("shop", statements...)
 	r := newReader(t, testbed.Ottla(t))

@@ -30,7 +30,8 @@ func (c copyRig) hold(database, statement string) (release func()) {
 
 func TestCutoverCanBeRepeatedAfterAWriteDuringItsFinalSteps(t *testing.T) {
 	suite.Slow(t)
-	c := newRigWithRoles(t, `SET ROLE app; CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1), (2);
+	c := newRigWithRoles(t, testbed.StartPostgres(t),
+		`SET ROLE app; CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1), (2);
 		CREATE MATERIALIZED VIEW total AS SELECT 1 AS n; GRANT SELECT ON orders TO capture;
 		CREATE PUBLICATION shop FOR TABLE orders WITH (publish_via_partition_root)`)
 	c.restoreSchema()

@@ -16,7 +16,7 @@ func hasNoDifferences(arguments string) string {
 
 // restoreSchema gives the database replica the schema of shop, through a dump.
 func (c copyRig) restoreSchema() {
-	c.expect("pg_dump -s '"+c.pg.URL("shop")+"' | psql -Xq -v ON_ERROR_STOP=1 '"+c.pg.URL("replica")+"'", "0")
+	c.expect(c.pgDump()+" -s '"+c.pg.URL("shop")+"' | psql -Xq -v ON_ERROR_STOP=1 '"+c.pg.URL("replica")+"'", "0")
 }
 
 func TestCutoverAppliesTheMigrationsSinceADump(t *testing.T) {

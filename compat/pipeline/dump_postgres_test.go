@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // This file compares two outputs of pg_dump with the section "Not copied" of a plan. It shares no code with the planner.
@@ -14,9 +16,11 @@ type dumpKey struct{ kind, name string }
 
 var dumpEntry = regexp.MustCompile(`(?m)^--\n-- Name: (.*); Type: (.*); Schema: .*\n--\n`)
 
+func (c copyRig) pgDump() string { return human.ShellWord(c.pg.Program("pg_dump")) }
+
 // dump returns the lines of each entry of a database's schema. It omits the connectors' publications.
 func (c copyRig) dump(database string) map[dumpKey][]string {
-	text := c.run("pg_dump --schema-only '" + c.pg.URL(database) + "'")
+	text := c.run(c.pgDump() + " --schema-only '" + c.pg.URL(database) + "'")
 	text, _, _ = strings.Cut(text, "--\n-- PostgreSQL database dump complete")
 	entries := map[dumpKey][]string{}
 	bodies := dumpEntry.Split(text, -1)[1:]

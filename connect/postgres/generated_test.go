@@ -7,7 +7,7 @@ import (
 
 // The stream has the generated columns that a snapshot has, in the same places.
 func computedColumns(d *database) {
-	if d.version >= 18 { // the server sends them
+	if d.pg.Version >= 18 { // the server sends them
 		return
 	}
 	d.exec(`CREATE FUNCTION own(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1';

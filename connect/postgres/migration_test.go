@@ -18,30 +18,28 @@ import (
 
 // onEachVersion runs a test on the oldest and the newest release that are tested. Outside a full run it
 // uses only the oldest, which Debian 12 packages, so that no second server is installed.
-func onEachVersion(t *testing.T, test func(t *testing.T, pg *testbed.Postgres, version int)) {
-	versions := []int{15}
+func onEachVersion(t *testing.T, test func(t *testing.T, pg *testbed.Postgres)) {
+	settings := []string{"autovacuum=off", "deadlock_timeout=100ms"}
+	t.Run("15", func(t *testing.T) { test(t, testbed.StartPostgresVersion(t, "15", settings...)) })
 	if suite.Full() {
-		versions = append(versions, 18)
-	}
-	for _, version := range versions {
-		t.Run(fmt.Sprint(version), func(t *testing.T) {
-			pg := testbed.StartPostgresVersion(t, fmt.Sprint(version), "autovacuum=off", "deadlock_timeout=100ms")
-			test(t, pg, version)
-		})
+		t.Run("newest", func(t *testing.T) { test(t, testbed.StartNewestPostgres(t, settings...)) })
 	}
 }
 
 // runInDatabases runs each test in a new database of its name.
 func runInDatabases(t *testing.T, tests map[string]func(*database)) {
-	onEachVersion(t, func(t *testing.T, pg *testbed.Postgres, version int) {
-		for name, test := range tests {
-			t.Run(name, func(t *testing.T) {
-				pg.Exec("postgres", "CREATE DATABASE "+name)
-				config := configFor(pg, name, "p", name, map[string]string{"status.update.interval.ms": "20"})
-				test(&database{T: t, pg: pg, version: version, name: name, config: config})
-			})
-		}
-	})
+	onEachVersion(t, func(t *testing.T, pg *testbed.Postgres) { runOn(t, pg, tests) })
+}
+
+// runOn is runInDatabases for one server.
+func runOn(t *testing.T, pg *testbed.Postgres, tests map[string]func(*database)) {
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			pg.Exec("postgres", "CREATE DATABASE "+name)
+			config := configFor(pg, name, "p", name, map[string]string{"status.update.interval.ms": "20"})
+			test(&database{T: t, pg: pg, name: name, config: config})
+		})
+	}
 }
 
 // Schema changes and publications lose no row, give none a wrong key, and make no write fail.
@@ -132,7 +130,7 @@ func generatedIdentity(d *database) {
 		CREATE TABLE posts (n int, twice int GENERATED ALWAYS AS (2 * n) STORED); ALTER TABLE posts REPLICA IDENTITY FULL`)
 	d.config["table.include.list"] = "public.t"
 	d.config[autocreateProperty] = "all_tables"
-	if d.version >= 18 {
+	if d.pg.Version >= 18 {
 		d.exec(
 			"CREATE TABLE virtual (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (2 * id)); ALTER TABLE virtual REPLICA IDENTITY FULL")
 		d.rejects("not captured (public.virtual)")
@@ -302,11 +300,16 @@ func (d *database) awaitSynced(s *connecttest.Source, table string) {
 	defer closeConn(d.Context(), conn)
 	var oid uint32
 	must(0, conn.QueryRow(d.Context(), "SELECT $1::regclass::oid", table).Scan(&oid))
+	d.awaitTopic(s, table, func(topic topicState) bool { return topic.OID == oid && !topic.mayDiffer() })
+}
+
+// awaitTopic waits until the offset has no snapshot, and a matching state for a table's topic.
+func (d *database) awaitTopic(s *connecttest.Source, table string, match func(topicState) bool) {
+	d.Helper()
 	wait.Within(d, testbed.Timeout, "the topic is settled", func() error {
 		for _, text := range s.Offsets() {
 			o := parseOffset(d.T, text)
-			topic := o.topicMap.Topics["public."+table]
-			if topic.OID == oid && !topic.mayDiffer() && o.snapshot == nil {
+			if match(o.topicMap.Topics["public."+table]) && o.snapshot == nil {
 				return nil
 			}
 		}
@@ -434,7 +437,7 @@ func uniqueIndexes(d *database) {
 func generatedColumn(d *database) {
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, n int, total int GENERATED ALWAYS AS (n * 10) STORED); INSERT INTO t VALUES (1, 1)")
 	want := []string{"t r [1, 1, 10] last", "t u [1, 5, 50]"}
-	if d.version < 18 {
+	if d.pg.Version < 18 {
 		d.config[generatedProperty] = "omit"
 		want = []string{"t r [1, 1] last", "t u [1, 5]"}
 		d.problem(true, "records lack the generated columns public.t.total")
@@ -450,7 +453,7 @@ func generatedKey(d *database) {
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 	offsets := d.oneByOne(nil, "t r [1] last")
 	d.exec(create + insert)
-	if d.version >= 18 {
+	if d.pg.Version >= 18 {
 		d.expectKeys(d.start(offsets), "n=1,folded=a")
 		return
 	}
@@ -491,7 +494,7 @@ func partitionList(d *database) {
 }
 
 func TestFailover(t *testing.T) {
-	onEachVersion(t, func(t *testing.T, pg *testbed.Postgres, version int) {
+	onEachVersion(t, func(t *testing.T, pg *testbed.Postgres) {
 		d := &database{T: t, pg: pg, name: "postgres", config: configFor(pg, "postgres", "p", "postgres", nil)}
 		d.config["table.include.list"] = "public.t"
 		d.config["status.update.interval.ms"] = "20"
@@ -532,7 +535,7 @@ func TestFailover(t *testing.T) {
 
 // A promotion does not close the connection, so the task must notice the new timeline by itself.
 func TestStandbyIsPromoted(t *testing.T) {
-	pg := testbed.StartPostgresVersion(t, "18")
+	pg := testbed.StartNewestPostgres(t)
 	d := &database{T: t, pg: pg, name: "postgres", config: configFor(pg, "postgres", "p", "postgres", nil)}
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (0)")
 	offsets := d.oneByOne(nil, "t r [0] last")

@@ -21,11 +21,10 @@ import (
 // database is a database of its own on a shared server, with a connector's configuration.
 type database struct {
 	*testing.T
-	pg      *testbed.Postgres
-	version int // the major one, in tests that run on several
-	name    string
-	config  map[string]string
-	host    *connecttest.Host // of the last task
+	pg     *testbed.Postgres
+	name   string
+	config map[string]string
+	host   *connecttest.Host // of the last task
 }
 
 func TestOperation(t *testing.T) {

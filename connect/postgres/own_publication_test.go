@@ -50,7 +50,7 @@ func earlierSlot(d *database) {
 }
 
 func preparedPublication(d *database) {
-	if d.version < 15 {
+	if d.pg.Version < 15 {
 		d.Skip("row filters need PostgreSQL 15")
 	}
 	delete(d.config, "publication.name")

@@ -32,7 +32,7 @@ const (
 // their tables, unless the task says why not. A seed determines the operations, but not how far the
 // task has come at each of them.
 func TestSmokeRandomMigrations(t *testing.T) {
-	onEachVersion(t, func(t *testing.T, pg *testbed.Postgres, _ int) {
+	onEachVersion(t, func(t *testing.T, pg *testbed.Postgres) {
 		seeds := seed.Each(3)
 		endings := map[string]int{}
 		for _, n := range seeds {

@@ -122,3 +122,20 @@ func TestRemediesForALoginFitTheService(t *testing.T) {
 		}
 	}
 }
+
+// PostgreSQL 19 turns logical decoding on when a primary gets its first logical slot.
+func TestWALLevelReplica(t *testing.T) {
+	pg := testbed.StartNewestPostgres(t, "wal_level=replica")
+	pg.RequireVersion(t, 19)
+	d := &database{T: t, pg: pg, name: "postgres", config: configFor(pg, "postgres", "p", "postgres", nil)}
+	d.exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE PUBLICATION postgres FOR TABLE t")
+	pg.RestartAsStandby()
+	d.problem(false, "wal_level is replica, but must be logical; on the primary, ")
+	d.exec("SELECT pg_promote()")
+	if problems := d.problems(); problems != nil {
+		t.Fatalf("got the problems %+v", problems)
+	}
+	offsets := d.oneByOne(nil, "t r [1] last")
+	d.exec("INSERT INTO t VALUES (2)")
+	d.oneByOne(offsets, "t c [2]")
+}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"ottla.dev/ottla/internal/test/suite"
 )
@@ -131,9 +132,31 @@ func condaIn(tb testing.TB, cache, pkg string) string {
 	tb.Helper()
 	suite.System(tb)
 	return cachedIn(tb, cache, filepath.Join("conda", strings.ReplaceAll(pkg, "=", "-")), func(dir string) {
-		Run(tb, exec.Command(Program(tb, "micromamba"), "create", "--yes", "--quiet", "--prefix", dir,
-			"--override-channels", "--channel", "conda-forge", pkg))
+		Run(tb, micromamba(tb, "create", dir, pkg))
 	})
+}
+
+// updateConda updates a package that condaIn has installed, at most once a week. If the update fails, as on an offline
+// machine, the installed release stays in use.
+func updateConda(tb testing.TB, prefix, pkg string) {
+	tb.Helper()
+	const interval = 7 * 24 * time.Hour
+	defer lock(tb, prefix).Close()
+	marker, err := os.Stat(prefix + ".complete")
+	check(tb, err)
+	if time.Since(marker.ModTime()) < interval {
+		return
+	}
+	if output, err := micromamba(tb, "update", prefix, pkg).CombinedOutput(); err != nil {
+		tb.Logf("cannot update %s: %v\n%s", pkg, err, output)
+	}
+	check(tb, os.Chtimes(prefix+".complete", time.Time{}, time.Now()))
+}
+
+func micromamba(tb testing.TB, command, prefix, pkg string) *exec.Cmd {
+	tb.Helper()
+	return exec.Command(Program(tb, "micromamba"), command, "--yes", "--quiet", "--prefix", prefix,
+		"--override-channels", "--channel", "conda-forge", pkg)
 }
 
 // Jars returns a directory with a Maven artifact, given as group:artifact:version, and its runtime

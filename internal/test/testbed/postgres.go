@@ -28,6 +28,8 @@ const (
 // Postgres is a PostgreSQL server with wal_level=logical and the database "postgres".
 type Postgres struct {
 	Host, Port string
+	// Version is the major version.
+	Version int
 
 	tb       testing.TB
 	bin, dir string
@@ -57,14 +59,30 @@ func StartPostgresVersion(tb testing.TB, version string, settings ...string) *Po
 	return startPostgres(tb, bin, settings)
 }
 
+// StartNewestPostgres is like StartPostgres for the newest release that conda-forge has. To test a release that
+// conda-forge lacks, set OTTLA_TEST_POSTGRES to the directory of its programs.
+func StartNewestPostgres(tb testing.TB, settings ...string) *Postgres {
+	tb.Helper()
+	Require(tb)
+	bin := os.Getenv("OTTLA_TEST_POSTGRES")
+	if bin == "" {
+		bin = condaPostgres(tb, "postgresql")
+	}
+	return startPostgres(tb, bin, settings)
+}
+
 // condaPostgres returns the directory of the programs of a conda-forge package. For root it is in
 // the system's cache, because the server then runs as a user who cannot enter root's home.
 func condaPostgres(tb testing.TB, pkg string) string {
 	tb.Helper()
-	if os.Geteuid() == 0 {
-		return filepath.Join(condaIn(tb, "/var/cache/ottla-test", pkg), "bin")
+	cache := "/var/cache/ottla-test"
+	if os.Geteuid() != 0 {
+		cache = cacheDir(tb)
 	}
-	return filepath.Join(Conda(tb, pkg), "bin")
+	prefix := condaIn(tb, cache, pkg)
+	// Even a patch release can change what the system catalogs contain.
+	updateConda(tb, prefix, pkg)
+	return filepath.Join(prefix, "bin")
 }
 
 func startPostgres(tb testing.TB, bin string, settings []string) *Postgres {
@@ -81,8 +99,23 @@ func startPostgres(tb testing.TB, bin string, settings []string) *Postgres {
 	}
 	// -p keeps the owner and the modes, which the server checks.
 	Run(tb, exec.Command("cp", "-Rp", p.emptyData(), filepath.Join(p.dir, "data")))
+	version, err := os.ReadFile(filepath.Join(p.dir, "data", "PG_VERSION"))
+	check(tb, err)
+	_, err = fmt.Sscan(string(version), &p.Version)
+	check(tb, err)
 	p.Start()
 	return p
+}
+
+// Program returns the path of a program of the server's installation, such as pg_dump, which rejects a newer server.
+func (p *Postgres) Program(name string) string { return filepath.Join(p.bin, name) }
+
+// RequireVersion skips a test of a feature that the server's major version lacks.
+func (p *Postgres) RequireVersion(tb testing.TB, version int) {
+	tb.Helper()
+	if p.Version < version {
+		tb.Skipf("needs PostgreSQL %d; see testbed.StartNewestPostgres", version)
+	}
 }
 
 // emptyData returns a data directory that initdb has created. That takes seconds, so all servers of one
@@ -104,7 +137,7 @@ func (p *Postgres) emptyData() string {
 // command returns a command that runs as the user nobody if the test runs as root, because
 // PostgreSQL does not run as root.
 func (p *Postgres) command(name string, args ...string) *exec.Cmd {
-	cmd := exec.Command(filepath.Join(p.bin, name), args...)
+	cmd := exec.Command(p.Program(name), args...)
 	cmd.Dir = p.dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{}
 	if os.Geteuid() == 0 {
