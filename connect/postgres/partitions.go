@@ -177,6 +177,9 @@ func (p *publication) sparedParts(topic topicState, xid uint32) []formerPart {
 
 // detachedFrom is cdc.Emitter.Detached.
 func (t *task) detachedFrom(id cdc.TableID) (tables []cdc.TableID) {
+	if t.position.topicMap == nil { // a connector that does not stream has none
+		return nil
+	}
 	for _, part := range t.position.topicMap.Topics[id.String()].Detached {
 		tables = append(tables, cdc.TableID{Namespace: part.Namespace, Name: part.Name})
 	}
