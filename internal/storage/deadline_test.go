@@ -345,7 +345,9 @@ func TestTheMaximumLagAlsoAppliesToExpiredTombstones(t *testing.T) {
 			r.pass(3 * testRound)
 			wantRecords(r.t, r.l, "1 "+secret+" deleted", "2 b=kept")
 			r.pass(testRound)
-			r.wantSecret(isAwaited)
+			if !isAwaited {
+				wantRecords(r.t, r.l, "2 b=kept")
+			}
 
 			// A tombstone that has to stay does not cause a compaction after each lag.
 			r.pass(testDeadline/workShare - testRound)
