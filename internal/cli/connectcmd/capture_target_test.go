@@ -48,7 +48,8 @@ func TestASinkReadsOnlyTheTopicsOfItsTables(t *testing.T) {
 
 func TestATableIsCurrentOnlyIfBothConnectorsRun(t *testing.T) {
 	status := func(state, activity string, tables ...connectstatus.Table) worker.Status {
-		task := worker.State{State: state, Details: connectstatus.Details{Activity: activity, Tables: tables}}
+		details := connectstatus.Details{Activity: activity, Streaming: activity == "streaming", Tables: tables}
+		task := worker.State{State: state, Details: details}
 		return worker.Status{Connector: worker.State{State: "RUNNING"}, Tasks: []worker.TaskStatus{{State: task}}}
 	}
 	fine := status("RUNNING", "streaming")

@@ -17,7 +17,7 @@ func TestProgressIsOfTheRowsThatAreBeingCopied(t *testing.T) {
 		return connectstatus.Details{Activity: "snapshot of big", Done: done, Total: total, Unit: "rows"}
 	}
 	streaming := func(tables ...connectstatus.Table) connectstatus.Details {
-		return connectstatus.Details{Activity: "streaming", Tables: tables}
+		return connectstatus.Details{Streaming: true, Tables: tables}
 	}
 	repair := func(state string, done, total int64) connectstatus.Details {
 		return streaming(connectstatus.Table{Table: "big", State: state, Rows: done, Total: total})

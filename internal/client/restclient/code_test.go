@@ -21,8 +21,8 @@ func TestOnlyAResponseWithoutACodeIsJudgedByItsMessage(t *testing.T) {
 		{404, "", `{"code": 404, "message": "HTTP 404 Not Found"}`, errcode.UnknownRoute},
 		{404, "", `<html>Not Found</html>`, errcode.UnknownRoute},
 		{404, "", `{"message": "Connector c not found"}`, ""},
-		{503, "", `{"message": "The service is paused: topic connect-offsets is a mirror"}`, errcode.ServicePaused},
-		{400, "", `{"message": "the connector captures no table \"class\""}`, errcode.NotCaptured},
+		{503, "service_paused", `{"message": "The service is paused: topic a is a mirror"}`, errcode.ServicePaused},
+		{400, "not_captured", `{"message": "the connector captures no table \"class\""}`, errcode.NotCaptured},
 	} {
 		if err := read(c.status, c.code, []byte(c.body), nil); !errors.Is(err, c.want) {
 			t.Errorf("%d %s does not have the code %q", c.status, c.body, c.want)

@@ -12,15 +12,14 @@ import (
 )
 
 func TestABackupStartsAgainOnlyIfItsCoordinatorHasMoved(t *testing.T) {
-	const movedIn110 = "another broker has become the coordinator of backups; run the backup again"
+	const moved = "another broker has become the coordinator of backups; run the backup again"
 	for _, c := range []struct {
 		failure          backupop.Progress
 		failures, starts int
 	}{
 		{backupop.Progress{Error: "any words", Code: errcode.CoordinatorMoved}, 1, 2},
 		{backupop.Progress{Error: "any words", Code: errcode.CoordinatorMoved}, 100, 4},
-		{backupop.Progress{Error: movedIn110}, 1, 2},
-		{backupop.Progress{Error: movedIn110, Code: errcode.Other}, 1, 1},
+		{backupop.Progress{Error: moved, Code: errcode.Other}, 1, 1},
 		{backupop.Progress{Error: "the store is full"}, 1, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
