@@ -100,7 +100,8 @@ func newAppCreate(c *appCommand) *cobra.Command {
 	flags.StringVar(&c.format, "format", "",
 		"`format` of the settings: properties, librdkafka (for kcat), or json as for a --file NAME.json")
 	flags.StringVar(&c.registry, "registry", "",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+serviceaddr.RegistryURLEnv+
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+
+			serviceaddr.RegistryURLEnv+
 			")")
 	flags.BoolVar(&c.newPassword, "new-password", false, "replace the password of an existing user, also in its --file")
 	flags.BoolVar(&c.disconnect, "disconnect", false, "with --new-password, "+disconnectUsage)

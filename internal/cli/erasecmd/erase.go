@@ -116,9 +116,11 @@ func (f *flags) add(cmd *cobra.Command) {
 	set.StringSliceVar(&f.asEvents, "as-events", nil, "erase only the matching records in these `topics`")
 	set.StringSliceVar(&f.skipTopics, "skip-topic", nil, "leave out these `topics`, such as a dead-letter topic")
 	set.StringVar(&f.registry, "registry", "",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+serviceaddr.RegistryURLEnv+")")
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+
+			serviceaddr.RegistryURLEnv+")")
 	set.StringVar(&f.connectURL, "connect-url", "",
-		"`URL` of a Connect worker (default: the profile's or the cluster's; environment: "+serviceaddr.ConnectURLEnv+")")
+		"`URL` of a Connect worker (default: the profile's or the cluster's; environment: "+serviceaddr.ConnectURLEnv+
+			")")
 	set.BoolVar(&f.skipUnchecked, "skip-unchecked", false,
 		"leave the records that cannot be checked, and accept a field that no record has")
 	set.StringVar(&f.export, "export", "", "write the records to this new `file` as JSON lines, and erase nothing")

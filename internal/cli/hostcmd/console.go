@@ -72,7 +72,8 @@ func NewConsole(h command.Host) *cobra.Command {
 		"`name` of the cluster in the header and in confirmations (default: its address)")
 	flags.BoolVar(&f.Config.ReadOnly, "read-only", false, "reject all changes")
 	flags.BoolVar(&f.Config.NoExport, "no-export", false, "offer no downloads of records or query results")
-	flags.StringVar(&f.connect, "connect-url", "", "`URL` of a Connect worker (environment: "+serviceaddr.ConnectURLEnv+")")
+	flags.StringVar(&f.connect, "connect-url", "",
+		"`URL` of a Connect worker (environment: "+serviceaddr.ConnectURLEnv+")")
 	flags.StringVar(&f.registry, "registry", "", "`URL` of a schema registry (environment: OTTLA_REGISTRY_URL)")
 	flags.BoolVar(&f.login, "login", false, "require each user to log in")
 	flags.StringVar(&f.oidc.Issuer, "oidc-issuer", "", "`URL` of an OpenID Connect provider, for --login")

@@ -22,7 +22,8 @@ func RegistryFlags(cmd *cobra.Command) *Client {
 	flags := cmd.Flags()
 	// The variable is not the flag's default, because the help would print a password in it.
 	flags.Func("registry",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+serviceaddr.RegistryURLEnv+")",
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+
+			serviceaddr.RegistryURLEnv+")",
 		func(url string) error {
 			c.URL = url
 			return nil

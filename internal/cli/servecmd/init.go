@@ -404,7 +404,8 @@ func (c *initCommand) printStart(created []plannedNode, isDefault bool) {
 	}
 	fmt.Fprint(c.Out, "\nThen check the cluster:\n\n")
 	for _, name := range []string{
-		command.ServersEnv, command.ConfigEnv, command.ProfileEnv, serviceaddr.RegistryURLEnv, serviceaddr.ConnectURLEnv,
+		command.ServersEnv, command.ConfigEnv, command.ProfileEnv, serviceaddr.RegistryURLEnv,
+		serviceaddr.ConnectURLEnv,
 	} {
 		if os.Getenv(name) != "" { // it would override the profile
 			fmt.Fprintf(c.Out, "  unset %s\n", name)

@@ -91,9 +91,11 @@ func New(h command.Host, connection *command.Connection) *cobra.Command {
 	flags.BoolVar(&c.noWait, "no-wait", false, "do not wait for the backfill")
 	flags.BoolVar(&c.partial, "partial", false, "accept change events whose oldest records have been deleted")
 	flags.StringVar(&c.workerURL, "connect-url", "",
-		"`URL` of a Connect worker (default: the profile's or the cluster's; environment: "+serviceaddr.ConnectURLEnv+")")
+		"`URL` of a Connect worker (default: the profile's or the cluster's; environment: "+serviceaddr.ConnectURLEnv+
+			")")
 	flags.StringVar(&c.registryURL, "registry", "",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+serviceaddr.RegistryURLEnv+")")
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+
+			serviceaddr.RegistryURLEnv+")")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c.topic = args[0]
 		chosen, err := c.parseFlags(flags.Changed("commit-interval"))

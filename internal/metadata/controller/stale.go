@@ -19,5 +19,8 @@ func changeStaleMarks(env Env, value []byte) Result {
 		return malformedTag()
 	}
 	// The tag in the response distinguishes success from a controller that has skipped the unknown field.
-	return Result{Records: stale.Records(env.Image, changes), Response: taggedResponse(ottlatag.StaleChange, struct{}{})}
+	return Result{
+		Records:  stale.Records(env.Image, changes),
+		Response: taggedResponse(ottlatag.StaleChange, struct{}{}),
+	}
 }

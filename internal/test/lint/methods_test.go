@@ -77,7 +77,8 @@ func methodProblems(counts, listed map[string]int) (problems []string) {
 		count := counts[name]
 		switch limit, isListed := listed[name]; {
 		case count > max(limit, maxMethods):
-			problems = append(problems, fmt.Sprintf("%s has %d methods, and may have %d; move a job to a type of its own",
+			problems = append(problems, fmt.Sprintf(
+				"%s has %d methods, and may have %d; move a job to a type of its own",
 				name, count, max(limit, maxMethods)))
 		case isListed && count <= maxMethods:
 			problems = append(problems, fmt.Sprintf("%s has %d methods; remove it from largeTypes", name, count))
@@ -101,7 +102,12 @@ func TestTheMethodRuleRejectsGrowthAndSlack(t *testing.T) {
 		methods, listed int
 		isAccepted      bool
 	}{
-		{150, 0, true}, {151, 0, false}, {160, 160, true}, {161, 160, false}, {159, 160, false}, {150, 150, false},
+		{150, 0, true},
+		{151, 0, false},
+		{160, 160, true},
+		{161, 160, false},
+		{159, 160, false},
+		{150, 150, false},
 		{0, 160, false},
 	} {
 		source := "package p\nfunc f() {}\nfunc (Other) m0() {}\n"
