@@ -44,7 +44,7 @@ lint_go() {
   local rc=0 module
   tool golangci-lint || return 1
   for module in . tools bench/latency; do
-    (cd $module && compile "$cache/bin/golangci-lint" run --allow-parallel-runners ./...) || rc=1
+    (cd $module && GOGC=400 "$cache/bin/golangci-lint" run --allow-parallel-runners ./...) || rc=1
   done
   go -C bench/latency test ./... || rc=1 # no other step leaves the main module
   return $rc
