@@ -36,7 +36,11 @@ mysql       connect/internal/(cdc|incremental)/|internal/data/change/
 databases   connect/internal/(cdc|incremental)/|internal/data/change/
 iceberg     internal/iceberg/
 connect     internal/(data|client/statetopic)/
-sql         internal/(data|client/fetch)/
+sql         internal/(data|engine)/
+sessions    internal/(sql|data|engine|client/fetch)/
+sqlsuite    internal/(sql|data|engine)/
+streams     internal/(data|client/fetch)/
+footprint   internal/node/footprint|internal/broker/api/.*footprint
 storage     internal/(sys/(vfs|objstore)|kafka/batch)/
 simulation  internal/(storage|broker|metadata|coord|node|tier)/
 standby     internal/(broker|metadata/(mirror|standbyop)|client/standbyctl)/
@@ -44,7 +48,7 @@ broker      internal/(storage|kafka|security)/
 chart       deploy/|internal/sys/build/
 platforms   release/|go\.mod|.*_(darwin|other)\.go$
 packages    release/|README\.md|docs/users/(installing|embedding)\.md|go\.mod|internal/sys/build/
-rest        internal/(iceberg|registry|console|restproxy|host)/|test$|tools/test/|\.ci/
+rest        internal/host/|test$|tools/test/|\.ci/
 lint        .*\.(go|js|mjs|py)$|tools/|\.golangci\.yml
 racenode    internal/(node|storage|broker|coord|metadata|tier|standby)/|go\.mod
 raceconn    internal/worker/|connect/|go\.mod

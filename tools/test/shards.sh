@@ -36,7 +36,10 @@ mysql      |alone |10|change capture from MySQL and MariaDB
 databases  |alone | 6|the MongoDB and JDBC connectors
 iceberg    |alone |22|the Iceberg sink
 connect    |alone | 6|the other connectors, and the worker
-sql        |shared|34|SQL and stream processing
+sql        |shared|15|SQL: plans, functions and operators
+sessions   |shared|10|SQL: statements against a cluster, views, and the protocol of PostgreSQL
+sqlsuite   |shared|10|the queries that are compared with PostgreSQL
+streams    |shared| 5|the stream engine and its Go library
 storage    |shared| 6|logs, tiered storage, backups and disasters
 simulation |shared| 6|simulated clusters
 standby    |shared| 6|standbys
@@ -46,7 +49,9 @@ benchmarks |alone | 2|the tests of the benchmarks
 chart      |alone | 5|the Helm chart and the Compose file, with the released program as processes
 platforms  |alone |19|the release files of all platforms
 packages   |alone | 5|the installation of the archive, the .deb and the Go module
-rest       |shared|30|all other packages
+services   |shared|12|the console, the registry, the REST proxy, the Iceberg catalog, and their host
+footprint  |shared|10|clients that try to exhaust the memory of a broker
+rest       |shared|10|all other packages
 lint       |step  | 2|the formatters and linters
 racenode   |step  |18|the race detector on the concurrent packages of a node
 raceconn   |step  |12|the race detector on the connectors and their worker
@@ -91,7 +96,12 @@ databases   connect/(mongodb|jdbc)(/.*)?
 iceberg     connect/iceberg(/.*)?
 connect     (connect|internal/worker)(/.*)?
 released    internal/test/released
-sql         (streams|internal/(sql|engine|test/sqlsuite))(/.*)?
+sessions    internal/sql/(session|runner|pgwire)
+sql         internal/sql(/.*)?
+sqlsuite    internal/test/sqlsuite
+streams     (streams|internal/engine)(/.*)?
+services    internal/(console|registry|restproxy|iceberg|host)(/.*)?
+footprint   internal/kafka/footprint
 storage     internal/(storage|tier|test/disaster)(/.*)?
 simulation  internal/test/sim
 standby     internal/(standby|test/(standbysim|mirrored|sites))(/.*)?

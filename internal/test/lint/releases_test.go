@@ -39,6 +39,9 @@ func TestSourceNamesNoReleaseBefore120(t *testing.T) {
 
 // findOldRelease returns the first mention of an old release, also if a comment's line ends within it.
 func findOldRelease(text string) string {
+	if !strings.Contains(text, "0.") && !strings.Contains(text, "1.") { // the patterns would take seconds for all files
+		return ""
+	}
 	return oldReleases.FindString(commentBreak.ReplaceAllString(text, " "))
 }
 
