@@ -346,12 +346,7 @@ func (c *Cleaner) Clean(ctx context.Context, l *Log, p Cleanup, d Dirtiness, now
 		l.Record(destructive.Cause{Kind: destructive.Compaction}, l.StartOffset(), run.to, max(freed, 0))
 	}
 	if done {
-		c.tombstones[l] = tombstoneTimes{
-			known:     true,
-			horizon:   run.nextHorizon,
-			cleanedAt: l.disk.now().UnixMilli(),
-			unexpired: run.nextHorizon >= now.UnixMilli(),
-		}
+		c.tombstones[l] = tombstoneTimes{known: true, horizon: run.nextHorizon, cleanedAt: l.disk.now().UnixMilli()}
 	}
 	if done && d.replicas != nil {
 		d.replicas.Held(run.held)

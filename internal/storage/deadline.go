@@ -71,7 +71,6 @@ type tombstoneTimes struct {
 	horizon   int64 // the earliest delete horizon, or math.MaxInt64
 	cleanedAt int64 // the last compaction was at this time or later
 	seenAt    int64 // when the cleaner first saw the log, unless known is set
-	unexpired bool  // the last compaction has kept no expired tombstone
 }
 
 // review is one round's check of the deadlines of all logs.
@@ -295,8 +294,9 @@ func (l *Log) firstRecordFrom(offset model.Offset) (v view, a segmentAges, err e
 }
 
 // hasExpiredTombstones reports whether a log that is compacted below an offset must be compacted again to remove
-// tombstones, whose keys are deleted data too. The first attempt comes at most max.compaction.lag.ms after the last
-// compaction. A tombstone may have to stay for a replica or a reader, so further attempts are half a deadline apart.
+// tombstones, whose keys are deleted data too. A tombstone may have to stay for a replica or a reader, so the attempts
+// are half a deadline apart. With max.compaction.lag.ms, the pause starts at that lag and doubles while a tombstone
+// stays.
 func (r *review) hasExpiredTombstones(ctx context.Context, x Candidate, cleaned model.Offset) (bool, error) {
 	l := x.Log
 	if cleaned <= l.StartOffset() {
@@ -314,8 +314,8 @@ func (r *review) hasExpiredTombstones(ctx context.Context, x Candidate, cleaned 
 	}
 	deadline := x.Cleanup.deadline()
 	pause := deadline / workShare
-	if t.unexpired && x.Cleanup.MaxLagMs > 0 {
-		pause = min(pause, x.Cleanup.MaxLagMs)
+	if t.known && x.Cleanup.MaxLagMs > 0 {
+		pause = min(pause, max(x.Cleanup.MaxLagMs, t.cleanedAt-t.horizon))
 	}
 	if r.now < t.cleanedAt+pause || r.now < t.seenAt+min(deadline/WaitShare, startGrace.Milliseconds()) {
 		return false, nil

@@ -349,10 +349,10 @@ func TestTheMaximumLagAlsoAppliesToExpiredTombstones(t *testing.T) {
 				wantRecords(r.t, r.l, "2 b=kept")
 			}
 
-			// A tombstone that has to stay does not cause a compaction after each lag.
-			r.pass(testDeadline/workShare - testRound)
-			if r.rewrites != 2 {
-				r.t.Errorf("%d compactions, want 2", r.rewrites)
+			// A tombstone that has to stay causes a compaction after 1, 2, 4 and 8 rounds, and not after each lag.
+			r.pass(15 * testRound)
+			if want := map[bool]int{false: 2, true: 6}[isAwaited]; r.rewrites != want {
+				r.t.Errorf("%d compactions, want %d", r.rewrites, want)
 			}
 			isAwaited = false
 			r.pass(testRound)
