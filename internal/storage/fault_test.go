@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -139,6 +142,38 @@ func TestAppendsLeaveTheReserveAlone(t *testing.T) {
 	}
 	mem.SetSpace(8 << 20)
 	lead(t, l, sized(10<<10))
+}
+
+func TestAppendsNoticeThatAnotherProgramHasFilledTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfs.NewMem()
+		mem.SetSpace(64 << 20)
+		c := testLogDirConfig(mem)
+		c.Reserve = 1 << 20
+		f, err := OpenLogDir(c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close(-1)
+		l := openPart(t, f, LogConfig{})
+		lead(t, l, sized(1<<10))
+		time.Sleep(spaceRecheck)
+		lead(t, l, sized(1<<10))
+
+		_, usable, _ := mem.Space("/")
+		other, err := mem.OpenFile("/other", os.O_CREATE|os.O_WRONLY, 0o600)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer other.Close()
+		if _, err := other.WriteAt(make([]byte, usable-c.Reserve/2), 0); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(spaceRecheck)
+		if err := put(l, &Append{Batch: sized(1 << 10)}).Err; !errors.Is(err, ErrFull) {
+			t.Errorf("a write into the reserve has the result %v", err)
+		}
+	})
 }
 
 // Blocks preallocated for many writers must not consume the disk reserve.

@@ -11,11 +11,11 @@ import (
 // ErrFull once only the reserve (ottla.log.dir.reserve.bytes) is left.
 //
 // Asking the file system before every append would add a system call to each. Instead, one check grants a budget of up
-// to 64 MiB, which appends count down atomically. Once the disk is full, a timer checks every second whether space has
-// been freed.
+// to 64 MiB, which appends count down atomically. A budget lasts for a second, because another program may fill the
+// disk. Once the disk is full, a timer checks every second whether space has been freed.
 
 const (
-	// spaceRecheck is the interval at which a full disk is checked for free space.
+	// spaceRecheck is the interval at which a disk that is full or being written is checked for free space.
 	spaceRecheck = time.Second
 
 	// spaceMargin is the free space that a full disk needs, beyond its reserve and the last rejected
@@ -28,6 +28,7 @@ const (
 type diskSpace struct {
 	reserve  int64        // bytes of free space that appends may not use
 	space    atomic.Int64 // bytes that may be written before free space is checked again
+	checked  atomic.Int64 // when space was granted, in Unix nanoseconds
 	reserved atomic.Int64 // bytes preallocated ahead of writers
 	deleting atomic.Int64 // bytes of deleted logs that wait for their removal
 
@@ -50,9 +51,11 @@ func (s *Syncer) reserveOf(total int64) int64 { return min(s.reserve, total/2) }
 // admit charges a write of n bytes against the free disk space, or returns ErrFull. With useReserve, which is for
 // writes that consumers depend on, the write may use half of the disk reserve. The other half is kept for metadata.
 func (s *Syncer) admit(n int64, useReserve bool) error {
-	if s.space.Add(-n) >= 0 {
+	now := time.Now().UnixNano()
+	if s.space.Add(-n) >= 0 && time.Duration(now-s.checked.Load()).Abs() < spaceRecheck {
 		return nil
 	}
+	s.checked.Store(now)
 	total, usable, err := s.fs.Space(s.path)
 	if err != nil {
 		return s.writeError(err)
