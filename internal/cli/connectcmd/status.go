@@ -3,6 +3,7 @@ package connectcmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -56,7 +57,7 @@ func statusRows(s worker.Status) []statusRow {
 			Detail:       state.Detail(),
 			FailedRecord: d.FailedRecord,
 			LastError:    d.LastError,
-			Warnings:     d.Warnings,
+			Warnings:     slices.Concat(d.Warnings, uncapturedTables(d)),
 			Trace:        state.Trace,
 			Runtime:      s.Runtime,
 		}
@@ -74,6 +75,16 @@ func statusRows(s worker.Status) []statusRow {
 		rows = append(rows, row(&t.ID, t.State))
 	}
 	return rows
+}
+
+// uncapturedTables describes the tables whose changes a running task leaves out, each with its cause.
+func uncapturedTables(d connectstatus.Details) (descriptions []string) {
+	for _, t := range d.Tables {
+		if t.State == connectstatus.TableSkipped || t.State == connectstatus.TableSuspended {
+			descriptions = append(descriptions, "table "+t.String())
+		}
+	}
+	return descriptions
 }
 
 func counts(t connectstatus.Total) string {

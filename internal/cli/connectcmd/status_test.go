@@ -19,6 +19,19 @@ func TestCauseOfAJavaTrace(t *testing.T) {
 	}
 }
 
+func TestTheStatusNamesTheTablesThatAreNotCaptured(t *testing.T) {
+	task := worker.State{State: "RUNNING", Details: connectstatus.Details{Tables: []connectstatus.Table{
+		{Table: "a", State: connectstatus.TableSkipped, Detail: "it has no key"},
+		{Table: "b", State: connectstatus.TableReading},
+		{Table: "c", State: connectstatus.TableSuspended, Detail: "a row is too large"},
+	}}}
+	rows := statusRows(worker.Status{Tasks: []worker.TaskStatus{{State: task}}})
+	const want = "table a is not captured: it has no key|table c is suspended: a row is too large"
+	if got := strings.Join(rows[1].Warnings, "|"); got != want {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestProgressInAPipe(t *testing.T) {
 	var out strings.Builder
 	now := time.Unix(0, 0)
