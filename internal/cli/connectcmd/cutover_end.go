@@ -31,10 +31,6 @@ import (
 //
 // The slot is dropped while the source connector is stopped but still exists, because only its config has the password.
 
-// cutoverMark starts the metadata of the offsets of a sink whose cut-over has ended. The source's name follows. See
-// docs/formats/connect.md.
-const cutoverMark = "ottla-cutover1:"
-
 const sinkGroupPrefix = "connect-"
 
 // markedOffsets returns the offsets with which the cut-over from a source to a sink has ended, or none.
@@ -45,7 +41,7 @@ func (c *copyClient) markedOffsets(ctx context.Context, source, sink string) (ma
 		return groupoffset.Fetch(ctx, c.admin, sinkGroupPrefix+sink)
 	})
 	for _, o := range fetched.Sorted() {
-		if o.Metadata == cutoverMark+source {
+		if o.Metadata == connecttopic.CutoverMark+source {
 			marked = append(marked, o.Offset)
 		}
 	}
@@ -100,7 +96,8 @@ func (c *cutoverCommand) markEnded(ctx context.Context) error {
 		if !reads(p.Topic) {
 			return
 		}
-		mark := kadm.Offset{Topic: p.Topic, Partition: p.Partition, LeaderEpoch: -1, Metadata: cutoverMark + c.source}
+		mark := kadm.Offset{Topic: p.Topic, Partition: p.Partition, LeaderEpoch: -1}
+		mark.Metadata = connecttopic.CutoverMark + c.source
 		for _, o := range committed {
 			if o.Topic == p.Topic && o.Partition == p.Partition {
 				mark.At = o.Next

@@ -7,7 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/groupoffset"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
@@ -111,11 +115,28 @@ func problemsOf(
 		return nil
 	}
 	if now.State == "Empty" {
+		if hasEndedInCutover(ctx, q, now.Group) {
+			return nil
+		}
 		if stalls := judgeEmpty(ctx, q, was, now, interval, sampled); stalls.selfAssigned {
 			return measurePace(ctx, q, was, now, interval, stalls).problems()
 		}
 	}
 	return []finding.Finding{stuckProblem(now, why)}
+}
+
+// hasEndedInCutover reports whether a group is that of a sink whose cut-over has ended. Its lag grows for ever, but it
+// must not be deleted: its offsets keep a repeated `ottla connect capture` from overwriting the target.
+func hasEndedInCutover(ctx context.Context, q *inquiry, group string) bool {
+	if !strings.HasPrefix(group, "connect-") {
+		return false
+	}
+	ctx, cancel := q.Step(ctx)
+	defer cancel()
+	offsets, _ := groupoffset.Fetch(ctx, q.Kadm(), group) // after an error, the group is reported like any other
+	return slices.ContainsFunc(offsets.Sorted(), func(o kadm.OffsetResponse) bool {
+		return strings.HasPrefix(o.Metadata, connecttopic.CutoverMark)
+	})
 }
 
 func stuckProblem(g *admin.Group, why string) finding.Finding {

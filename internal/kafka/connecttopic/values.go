@@ -21,6 +21,9 @@ const (
 	Restarting = "RESTARTING"
 )
 
+// CutoverMark starts the metadata of the committed offsets of a sink whose cut-over has ended. The source's name follows.
+const CutoverMark = "ottla-cutover1:"
+
 // Config is the value of a record with KeyConnector or KeyTask.
 type Config struct {
 	Properties map[string]string `json:"properties"`
