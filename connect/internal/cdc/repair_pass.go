@@ -75,6 +75,10 @@ func (r *Repairs) Poll(ctx context.Context, db Database) error {
 	if err := r.markStaleTopics(ctx, db); err != nil {
 		return err
 	}
+	if r.marks.repaired != nil {
+		r.marks.repaired = nil
+		r.report()
+	}
 	// Store a changed state even if no record follows that would carry it.
 	if r.unsaved {
 		r.unsaved = false

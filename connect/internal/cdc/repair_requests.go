@@ -273,7 +273,7 @@ func (r *Repairs) report() {
 	for _, id := range r.SkippedTables() {
 		tables = append(tables, r.skippedStatus(id))
 	}
-	tables = slices.Concat(tables, r.endedStatus(), r.aliasStatus())
+	tables = slices.Concat(tables, r.marks.repaired, r.endedStatus(), r.aliasStatus())
 	r.worker.Report(tables, slices.Concat(r.answered, r.starts.answered))
 }
 

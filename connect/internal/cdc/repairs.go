@@ -383,6 +383,9 @@ func (r *Repairs) queue(j *job) {
 }
 
 func (r *Repairs) remove(j *job) {
+	if _, isMarked := r.marks.stored[r.copyTopic(j.id())]; isMarked && j.status().BeingRead() {
+		r.marks.repaired = append(r.marks.repaired, j.status())
+	}
 	r.release(j)
 	delete(r.jobs, j.id())
 	r.state.Jobs = slices.DeleteFunc(r.state.Jobs, func(other *job) bool { return other == j })

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/cutover"
 	"ottla.dev/ottla/internal/client/repair"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -37,6 +38,9 @@ type staleMarks struct {
 	late    map[TableID]int // the rows of a snapshot until markLate marks the table's new topic
 	due     time.Time
 	failing bool
+	// repaired has the tables whose repairs have ended since the last poll, and whose topics have marks. The status
+	// still lists them, or a query right after `ottla connect snapshot` would find the mark.
+	repaired []connectstatus.Table
 }
 
 // markStaleTopics brings the marks up to date. It returns only errors of the database or of a commit; a failed request
