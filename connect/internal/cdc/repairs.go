@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/repair"
+	"ottla.dev/ottla/internal/metadata/stale"
 )
 
 // A topic can come to differ from its table, for example when a partition is dropped and the database logs no deletes.
@@ -383,7 +384,9 @@ func (r *Repairs) queue(j *job) {
 }
 
 func (r *Repairs) remove(j *job) {
-	if _, isMarked := r.marks.stored[r.copyTopic(j.id())]; isMarked && j.status().BeingRead() {
+	// A task without a worker has neither marks nor routes.
+	isMarked := len(r.marks.stored) > 0 && r.marks.stored[r.copyTopic(j.id())] != stale.Mark{}
+	if isMarked && j.status().BeingRead() {
 		r.marks.repaired = append(r.marks.repaired, j.status())
 	}
 	r.release(j)
