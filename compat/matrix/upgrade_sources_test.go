@@ -144,7 +144,7 @@ func (b *bed) databaseCases() []*upgradeCase {
 		{
 			name: "shop-avro", output: b.topicOutput("avro.public.items"), hasSnapshot: true,
 			config: capture("avro", b.converters(avro),
-				settings{"column.mask.with.3.chars": "public.items.secret"}),
+				settings{"column.mask.with.3.chars": "public.items.secret,public.items.removed"}),
 		},
 		{
 			name: "shop-flat", output: b.topicOutput("flat-items"), hasSnapshot: true,

@@ -14,9 +14,14 @@ import (
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// A new default must not stop or change a connector that exists at an upgrade. So one node runs the latest release,
-// then this version, and then the release again. In each round its connectors get the same input, with other IDs.
-// The first round shows that the release handles the input, and its output is what the other rounds must add.
+// A new default must not stop or change a connector that exists at an upgrade. So one node runs firstRelease, the
+// latest release, this version, and then the latest release again. In each round its connectors get the same input,
+// with other IDs. The first round shows that its release handles the input, and its output is what the other rounds
+// must add.
+
+// firstRelease creates the connectors. Later releases refuse several of them as new connectors, but must go on running
+// them with their stored defaults.
+const firstRelease = "1.1.0"
 
 // An upgradeCase is a connector, or the connectors of a command.
 type upgradeCase struct {
@@ -42,6 +47,7 @@ type round int
 
 const (
 	beforeUpgrade round = iota
+	onLatestRelease
 	afterUpgrade
 	afterRollback
 )
@@ -59,6 +65,18 @@ func (r round) fill(text string) string {
 // volatile matches the parts of an output that differ between rounds: IDs, positions, times, and the offsets in names.
 var volatile = regexp.MustCompile(`9876\d|"source": ?\{[^{}]*\}|"ts_.s": ?\d+|\+\d{10}\b|"\$oid":"\w+"`)
 
+// corrections are the wrong values of firstRelease, each with the right value that later versions may write instead.
+// No topic, key, name or format may be among them.
+var corrections = strings.NewReplacer(
+	"1.1234567890123457", longNumber,
+	`"ratio":0.1}`, `"ratio":0.10000000000000001}`,
+	`ratio=0.1}`, `ratio=0.10000000000000001}`,
+	`"price":null,"secret":"s","span":"730:30:00"`, `"price":"NaN","secret":"s","span":"1 mon"`,
+	`"price":null,"secret":"s","span":2629800000000,"tags":["a"]}`,
+	`"price":"NaN","secret":"s","span":2629800000000,"tags":["a"]}`,
+	`{"_id":#2}`, "", // a document that the source has deleted
+)
+
 func TestUpgradeKeepsConnectorsRunning(t *testing.T) {
 	testbed.Require(t)
 	release := testbed.OttlaAt(t, testbed.LatestRelease())
@@ -67,7 +85,7 @@ func TestUpgradeKeepsConnectorsRunning(t *testing.T) {
 	b.startServers()
 	sources := slices.Concat(b.databaseCases(), b.fileCases(), b.clusterCases())
 	sinks := b.sinkCases()
-	for i, exe := range []string{release, current, release} {
+	for i, exe := range []string{testbed.OttlaAt(t, firstRelease), release, current, release} {
 		r := round(i)
 		b.writeInputs(sources, r, true)
 		node := b.serve(exe)
@@ -220,7 +238,16 @@ func (b *bed) checkOutput(c *upgradeCase, r round) error {
 	if r == beforeUpgrade {
 		c.want = added
 	}
-	return compareOutputs(added, c.want)
+	return compareOutputs(corrected(added), corrected(c.want))
+}
+
+func corrected(items []string) (result []string) {
+	for _, item := range items {
+		if item = corrections.Replace(item); item != "" {
+			result = append(result, item)
+		}
+	}
+	return result
 }
 
 // without removes one equal item for each of the others.
@@ -256,13 +283,18 @@ func compareOutputs(got, want []string) error {
 // checkKeptDefaults expects doctor to name each property that the upgrade has added.
 func (b *bed) checkKeptDefaults() {
 	report, _ := b.ottla("", "doctor", "--output", "json") // findings make the command fail
+	count := 0
 	for name, c := range b.connectors() {
 		for _, kept := range c.Status.Connector.Details.EarlierDefaults {
+			count++
 			setting, _, _ := strings.Cut(kept, ", so ")
 			property, value, _ := strings.Cut(setting, "=")
 			if c.Info.Config[property] != value || !strings.Contains(string(report), setting) {
 				b.Errorf("the config of %s or the report of doctor lacks %s", name, setting)
 			}
 		}
+	}
+	if count == 0 {
+		b.Errorf("no connector keeps an earlier default; doctor reports: %.2000s", report)
 	}
 }
