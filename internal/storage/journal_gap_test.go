@@ -80,5 +80,5 @@ func crashesDuring(disk *vfs.Mem, run func()) []*vfs.Mem {
 	disk.OnOp(nil)
 	mu.Lock()
 	defer mu.Unlock()
-	return clones
+	return slices.Clone(clones) // a hook that has already started may still append
 }
