@@ -48,8 +48,8 @@ func (j *cleanerJob) urgency() float64 {
 	return j.dirt.Ratio
 }
 
-// Round inspects the given logs, and rewrites each log that is due: first those with erased or removed records, and then
-// those to compact, dirtiest first. It reports whether another round may find more work.
+// Round inspects the given logs, and rewrites each log that is due: first the logs with erased or removed records, and
+// then the logs to compact, dirtiest first. It reports whether another round may find more work.
 func (c *Cleaner) Round(ctx context.Context, logs iter.Seq[Candidate]) (more bool, err error) {
 	jobs, err := c.dueJobs(ctx, logs)
 	if ctx.Err() != nil {
@@ -77,7 +77,7 @@ func (c *Cleaner) Round(ctx context.Context, logs iter.Seq[Candidate]) (more boo
 	return more, err
 }
 
-// dueJobs returns the work that is due. The jobs of one log are adjacent, and in the order of their kinds.
+// dueJobs returns the work that is due. The jobs of a log are adjacent, and sorted by their kind.
 func (c *Cleaner) dueJobs(ctx context.Context, logs iter.Seq[Candidate]) (jobs []cleanerJob, errs error) {
 	dirtiest := 0.0
 	r := review{c: c, now: c.f.disk.now().UnixMilli(), late: make(map[logWork]int64)}

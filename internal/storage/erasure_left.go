@@ -98,8 +98,8 @@ func (x Candidate) erasesFrom(offset model.Offset) bool {
 	return offset < x.CompactBelow || x.Erased.Overlaps(offset, noLimit)
 }
 
-// setAsideMayHold reports whether a set-aside segment has an erased record, or may have the first attempt of one: the
-// producer of a truncated batch usually sends it again, and the new leader gives it another offset and epoch.
+// setAsideMayHold reports whether a set-aside segment has an erased record, or may have an earlier copy of such a
+// record: the producer of a truncated batch usually sends it again, and it then gets another offset and epoch.
 func (x Candidate) setAsideMayHold(path string) bool {
 	base, _ := format.BaseOf(path)
 	if base < x.CompactBelow { // any record may be an older value of an erased key

@@ -16,7 +16,7 @@ import (
 // otherUsers has the permission bits of the users who are neither the owner nor in the group.
 const otherUsers fs.FileMode = 0o007
 
-// newDirMode returns the mode of a new log directory. The process's own group may be one that all users share, such as
+// newDirMode returns the mode of a new log directory. All users may belong to the process's own group, as they do to
 // staff on macOS. The group therefore gets access only if the parent is set up for a group: it has the setgid bit, as a
 // volume with Kubernetes' fsGroup has, or is itself closed to other users.
 func newDirMode(fsys vfs.FS, path string) fs.FileMode {
@@ -27,8 +27,8 @@ func newDirMode(fsys vfs.FS, path string) fs.FileMode {
 	return 0o700
 }
 
-// closeToOthers takes other users' access to a log directory away, and leaves that of its group. It must be called only
-// after identify, because a typo in log.dirs must not change somebody else's directory.
+// closeToOthers takes other users' access to a log directory away, and leaves the group's access. It must be called
+// only after identify, because a typo in log.dirs must not change an unrelated directory.
 //
 // Only the owner may change the mode, so a failure does not stop the node.
 func closeToOthers(c LogDirConfig) {

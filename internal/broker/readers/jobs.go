@@ -115,7 +115,7 @@ func belongsToService(img *image.Image, topic string) bool {
 	return topic == sqlCatalogTopic || isMarked || secrettopic.IsNamedAsConfigs(topic, exists)
 }
 
-// readJobs returns the jobs of those topics that can be read, and the first failure. It names the topics in each
+// readJobs returns the jobs of the state topics that can be read, and the first failure. It names the topics in each
 // request. If each broker chose the topics that it leads, a topic whose leadership is moving could be missing from all
 // responses.
 func (t *Tracker) readJobs(ctx context.Context, topics []*image.Topic) (jobs []Job, err error) {

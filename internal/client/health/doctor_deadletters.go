@@ -18,7 +18,7 @@ import (
 	"ottla.dev/ottla/internal/text/finding"
 )
 
-// DeadLettersExpire means that a dead letter which nobody has returned has passed half of its topic's retention.
+// DeadLettersExpire means that a dead letter has passed half of its topic's retention without being returned.
 const DeadLettersExpire finding.Kind = "dead_letters_expire"
 
 var deadLetterCheck = admin.Check{

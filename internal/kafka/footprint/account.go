@@ -27,7 +27,7 @@ type Account struct {
 	refused  [NumKinds]int64
 	beyond   [numFamilies]int64 // the bytes that clients have added since the account reached its limit
 
-	// listed has the producers of the last call of ListProducers, and admitted those since.
+	// listed has the producers of the last call of ListProducers. admitted has the producers that came after that call.
 	listed, admitted ProducerIDs
 }
 
@@ -41,7 +41,7 @@ func (a *Account) Limit() Limit {
 	return a.limit
 }
 
-// SetLimit changes the limit. A lower one removes no state.
+// SetLimit changes the limit. A lower limit removes no state.
 func (a *Account) SetLimit(limit Limit) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -27,13 +27,14 @@ type copySpace struct {
 
 	// needsSizes is set if a copy is due, and awaitsReports if it could not be checked.
 	needsSizes, awaitsReports bool
-	// growth and tasks have the brokers whose lack of space holds up those kinds of moves.
+	// These maps have the brokers whose lack of space holds up the growth of replication factors, and the moves of tasks.
 	growth, tasks map[model.NodeID]*balance.Shortage
 }
 
 type endedMove struct {
 	at model.Offset
-	// bytes is the partition's size. The broker that it has left may be the only one that has reported it.
+	// bytes is the partition's size. It is kept because the broker that the replica has left may be the only broker
+	// that has reported the size.
 	bytes int64
 }
 
@@ -117,8 +118,8 @@ func (b *balancer) planCopies(
 	return plan(space), space, true
 }
 
-// expectArrivals adds the replicas that were incomplete when their brokers measured: those that are outside the ISR,
-// and those of the moves that have ended since.
+// expectArrivals adds the replicas that were incomplete when their brokers measured their disks: the replicas outside
+// the ISR, and the new replicas of the moves that have ended since.
 func (b *balancer) expectArrivals(img *image.Image, space *balance.Space) {
 	for t := range img.Topics() {
 		for index, p := range t.Partitions() {

@@ -33,7 +33,7 @@ func TestAMirrorStatesARetentionOnlyIfAClusterDoes(t *testing.T) {
 		topic, source, local memcluster.Props
 		want                 string // the mirror's override
 	}{
-		"nobody":      {},
+		"unstated":    {},
 		"the topic":   {topic: memcluster.Props{retentionMs: week}, want: week},
 		"the source":  {source: memcluster.Props{"log.retention.hours": "168"}, want: week},
 		"the standby": {local: memcluster.Props{"log.retention.hours": "1"}, want: week},

@@ -24,8 +24,8 @@ import (
 // most free space, and avoids directories that are nearly full, stalled or failing. If no directory is usable, the
 // caller keeps the chunk in memory.
 
-// LogDir is a log directory in which the cache may keep files. Its methods are those of storage.LogDir and
-// storage.Account.
+// LogDir is a log directory in which the cache may keep files. storage.LogDir and storage.Account describe its
+// methods.
 type LogDir interface {
 	Path() string
 	Measure() (cleanup.Disk, error)

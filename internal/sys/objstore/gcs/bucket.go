@@ -35,7 +35,7 @@ type resource struct {
 	Generation string    `json:"generation"`
 	CRC32C     string    `json:"crc32c"`
 	Created    time.Time `json:"timeCreated"` // of this generation; "updated" also changes with a hold or an ACL
-	// Only an old version has one of these times, or both.
+	// Both of the following times are zero for the current version of an object.
 	Noncurrent  time.Time `json:"timeDeleted"`
 	SoftDeleted time.Time `json:"softDeleteTime"`
 }
@@ -98,7 +98,7 @@ func (b *bucket) list(ctx context.Context, prefix, token string, limit int) (obj
 	items, next, err := b.listItems(ctx, query, token)
 	page := objstore.Page{Next: next}
 	for _, item := range items {
-		if objstore.CheckKey(item.Name) == nil { // not the marker of a folder, which Google's console creates
+		if objstore.CheckKey(item.Name) == nil { // skips the empty object that Google's console creates for a folder
 			page.Objects = append(page.Objects, item.object())
 		}
 	}
