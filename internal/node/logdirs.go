@@ -145,6 +145,7 @@ func (n *Node) journalConfig(path string) storage.JournalConfig {
 	return storage.JournalConfig{
 		Bytes:         s.Long(config.OttlaLogJournalBytes),
 		MinPartitions: int(s.Int(config.OttlaLogJournalMinPartitions)),
+		Tails:         &n.tails,
 	}
 }
 

@@ -39,6 +39,7 @@ import (
 	"ottla.dev/ottla/internal/node/sampler"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/ballast"
+	"ottla.dev/ottla/internal/storage/tail"
 	"ottla.dev/ottla/internal/sys/clock"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/objstore"
@@ -134,6 +135,7 @@ type Node struct {
 	http           *httpServer
 	metricsLogins  *auth.MetricsLogins // nil if the metrics are open
 	budget         *wire.Budget        // request memory, shared by all listeners
+	tails          tail.Budget         // memory for unwritten batches, shared by all log directories
 	quotas         *quota.Meters       // client quotas of the broker
 	account        *footprint.Account  // of the state that clients create
 	limits         [2]*wire.Limits     // connection limits of all broker listeners, and of all controller listeners
@@ -197,6 +199,9 @@ func newNode(cfg Config) *Node {
 	n.health = n.newHealth()
 	n.AddParts(n.ignoredACLParts)
 	n.budget = wire.NewBudget(n.cfg.Memory.Requests(s))
+	n.metrics.GaugeFunc("ottla_log_tail_bytes",
+		"Memory that holds journaled batches until they are written to their segments, in bytes.",
+		func() float64 { return float64(n.tails.Used()) })
 	n.quotas = quota.NewMeters(clientRates(s))
 	for i := range n.limits {
 		n.limits[i] = wire.NewLimits(n.connectionLimits(s, i == 1))

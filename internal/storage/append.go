@@ -140,6 +140,7 @@ type writer struct {
 	typical       int64 // moving average of the sizes of the writes, each counted as at most usualLimit
 	allocated     int64 // end of the file's preallocated blocks; 0 = none
 	step          int64 // size of the last preallocation
+	journaled     bool  // the journal took the previous write
 	warm          bool  // the log has had more than one write since it was last idle
 	written       bool  // the active segment has been written since its spare blocks were last released
 	flushing      bool  // a sync for flush.ms is scheduled

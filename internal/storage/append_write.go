@@ -62,8 +62,8 @@ func (l *Log) commit() {
 	}
 }
 
-// write writes the staged batches to the segment file. After an error, the file contains none of
-// them.
+// write appends the staged batches to the segment's file, or to its tail in memory. After an error, the segment contains
+// none of them.
 func (l *Log) write() error {
 	w := l.writer
 	s := l.active()
@@ -84,7 +84,10 @@ func (l *Log) write() error {
 		return l.writeError(err)
 	}
 	defer h.unpin()
-	if _, err = h.f.WriteVec(w.vecs, s.size); err == nil && len(w.txns) > 0 {
+	if !w.mayHold(l) || !h.f.Hold(&l.disk.tails, w.vecs, s.size) {
+		_, err = h.f.WriteVec(w.vecs, s.size)
+	}
+	if err == nil && len(w.txns) > 0 {
 		err = l.writeTxns(s, w.txns)
 	}
 	if err == nil {
@@ -164,9 +167,7 @@ func (l *Log) publish() (flushed, sync bool) {
 		flushed = l.raiseLocked(end)
 	}
 	w.unsynced += records
-	// The journal's checkpoints sync the segment too, so count only the bytes that are still unsynced. Otherwise the
-	// partitions of an evenly loaded topic would all reach maxUnsynced at the same moment, and their syncs would delay
-	// the journal.
+	// The journal's checkpoints sync the segment too, so count only the bytes that are still unsynced.
 	w.unsyncedBytes = min(w.unsyncedBytes+w.bytes, s.size-s.synced)
 	w.written = true
 	// A file with unsynced data cannot be closed, so a shortage of descriptors also calls for a sync.
@@ -176,15 +177,14 @@ func (l *Log) publish() (flushed, sync bool) {
 
 	l.touched.Store(true)
 	l.disk.bytesOut.Add(float64(w.bytes))
-	journaled := l.journalWrite(from)
+	w.journaled = l.journalWrite(from)
 	switch {
-	case journaled:
-		// The journal makes the write durable. The segment is synced only to limit its dirty pages.
+	case w.journaled:
 		sync = false
-		if w.unsyncedBytes >= maxUnsynced {
+		if w.unsyncedBytes >= writebackBytes {
 			w.unsynced = 0
 			w.unsyncedBytes = 0
-			l.wantWriteback()
+			l.disk.writeBack(l)
 		}
 	case sync || l.cfg.FlushMs == 0:
 		sync = true
@@ -196,8 +196,9 @@ func (l *Log) publish() (flushed, sync bool) {
 	if spill {
 		l.spillActive()
 	}
-	// Preallocation speeds up the segment's sync. After a journaled write, no producer waits for that sync.
-	if !journaled {
+	// Preallocation speeds up the segment's sync, for which no producer waits after a journaled write. A tail needs it
+	// too; see mayHold.
+	if !w.journaled || l.disk.tails.Budget.AllowsTails() {
 		l.reserveAhead(s)
 	}
 	return flushed, sync

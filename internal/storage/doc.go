@@ -14,7 +14,8 @@
 // Each log directory has a Syncer, which keeps several fdatasync calls in flight, even for a single
 // log (each on its own descriptor). Each call covers everything written to its log before the call
 // started. Small writes to many logs share one sync of the log directory's write-ahead journal
-// instead (journal.go, which adds the invariants J1 to J6). The code cites these invariants:
+// instead (journal.go, which adds the invariants J1 to J6), and collect in memory before they reach their
+// segment (package tail). The code cites these invariants:
 //
 //	D1  The flushed offset never passes data that is not on disk: segment data, the
 //	    directory entries of its file and partition directory, partition.metadata,

@@ -29,8 +29,8 @@ import (
 type extent struct {
 	id model.UUID // topic ID
 
-	// Offsets in [start, synced) were on disk, in a segment or in the journal. Offsets below written were at least in
-	// the page cache, which outlives the process. syncedEpoch and writtenEpoch are the leader epochs of the records at
+	// Offsets in [start, synced) were on disk, in a segment or in the journal. Offsets below written were on disk or
+	// in the page cache, which outlives the process. syncedEpoch and writtenEpoch are the leader epochs of the records at
 	// synced-1 and written-1.
 	start, synced, written    model.Offset
 	syncedEpoch, writtenEpoch model.Epoch
@@ -109,6 +109,10 @@ func (l *Log) extent() extent {
 		return extent{}
 	}
 	e.synced = min(l.durableLocked(), e.written)
+	// The later records of a journaled log may be only in the segment's tail, which does not outlive the process.
+	if l.journal.guard != 0 && l.cfg.FlushMessages == 1 {
+		e.written = e.synced
+	}
 	e.syncedEpoch, _ = l.epochs.at(e.synced - 1)
 	e.writtenEpoch, _ = l.epochs.at(e.written - 1)
 	e.sealed = l.segments[l.findLocked(e.synced)].base

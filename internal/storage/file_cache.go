@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ottla.dev/ottla/internal/storage/tail"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/sys/wakeup"
 )
@@ -28,7 +29,7 @@ import (
 //	        closing: no new pins; the last unpin closes the file
 //	        closed: the file is closed, or being closed
 type handle struct {
-	f     vfs.File
+	f     *tail.File // only an active segment gets a tail
 	files *files
 	slot  *atomic.Pointer[handle] // the pointer through which users find the handle; may be nil
 	state atomic.Int64
@@ -145,7 +146,7 @@ func (c *files) acquire(slot *atomic.Pointer[handle], name string, flag int) (*h
 	if err != nil {
 		return nil, err
 	}
-	h := &handle{f: f, files: c, slot: slot}
+	h := &handle{f: &tail.File{File: f}, files: c, slot: slot}
 	h.state.Store(1)
 	h.used.Store(true)
 	c.add(h)
@@ -210,7 +211,7 @@ func (c *files) plenty() bool { return c.limit == 0 || c.open()*maxFlight < c.li
 // adopt wraps an open file in a pinned handle that is private to the caller: other goroutines
 // cannot look it up.
 func (c *files) adopt(f vfs.File) *handle {
-	h := &handle{f: f, files: c}
+	h := &handle{f: &tail.File{File: f}, files: c}
 	h.state.Store(1)
 	c.add(h)
 	return h

@@ -18,7 +18,7 @@ import (
 //
 // Apache Kafka assumes that a killed broker has lost acknowledged records, as it may have after a
 // power failure, and makes it ineligible to lead (KIP-966). If all replicas were killed, none is
-// eligible, and the last leader's log determines what survives. In Ottla, a kill loses no written
+// eligible, and the last leader's log determines what survives. In Ottla, a kill loses no acknowledged
 // data and a power failure loses no synced data. The log directory therefore stores this file in
 // addition to .kafka_cleanshutdown:
 //

@@ -8,18 +8,20 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/storage/tail"
 	"ottla.dev/ottla/internal/sys/stack"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // A log directory's write-ahead journal makes the cost of durability independent of the number of partitions. Without
 // it, a request with 1 KB for each of 500 partitions needs 500 fdatasync calls before it can be acknowledged. With it,
-// a small write (journal_limit.go) goes to its segment as usual, and a copy, called an entry, goes to the journal. The
-// pending entries of all logs form a frame, which takes one write and one sync.
+// a copy of a small write (journal_limit.go), called an entry, goes to the journal. The pending entries of all logs
+// form a frame, which takes one write and one sync. The write itself waits in memory, in its segment's tail, until
+// enough has collected for one large write (writer.mayHold).
 //
 // A checkpoint later syncs the segments in the background, after which the journal's space is reused
-// (journal_checkpoint.go). A node reads the journal only at startup, to restore the writes that a power failure has
-// taken from the segments (journal_replay.go).
+// (journal_checkpoint.go). A node reads the journal only at startup, to restore the writes that a crash has kept from
+// the segments (journal_replay.go).
 //
 // The code cites the following invariants. Guards and marks are empty files in a partition's directory.
 //
@@ -45,6 +47,9 @@ import (
 type JournalConfig struct {
 	Bytes         int64 // maximum total size of the files
 	MinPartitions int   // the journal is used while at least this many logs receive small writes
+
+	// Tails limits the memory in which journaled writes wait for their segments. If it is nil, they are written at once.
+	Tails *tail.Budget
 }
 
 const (
@@ -179,6 +184,9 @@ func newJournal(c LogDirConfig, disk *Syncer) *journal {
 		"Number of times that a journal file became reusable because its segments were synced.")
 	j.size = c.Metrics.Gauge("ottla_log_journal_size_bytes",
 		"Size of the journal's files in bytes; 0 while the journal is not in use.", "log_dir").WithLabelValues(c.Path)
+	disk.tails = tail.Timer{
+		Budget: j.Tails, After: disk.scheduler.afterAsync, Failed: func(err error) { _ = disk.fail(err) },
+	}
 	disk.meter = newMeter(disk, c.Metrics.Gauge("ottla_log_journal_write_limit_bytes",
 		"Size in bytes of the largest write that is journaled; larger ones sync their segment.", "log_dir",
 	).WithLabelValues(c.Path))

@@ -98,7 +98,7 @@ func TestAFileOutgrowsItsCheckpointSizeWhileTheOtherIsInUse(t *testing.T) {
 	}
 }
 
-func TestAJournaledWritePreallocatesNothing(t *testing.T) {
+func TestWithoutTailsAJournaledWritePreallocatesNothing(t *testing.T) {
 	r := usingJournal(t, 1, 1<<20)
 	before := r.f.disk.account.preallocated.Load()
 	write := func(size int) {
@@ -161,7 +161,7 @@ func TestASteadyLoadIsWrittenBackAtAnEvenRate(t *testing.T) {
 		size    = 32 << 10
 		perTurn = 30 * time.Millisecond // between two writes to a log: 22 MB/s in total
 		window  = 8                     // turns
-		windows = 20                    // each log passes maxUnsynced
+		windows = 20                    // each log passes writebackBytes
 	)
 	synctest.Test(t, func(t *testing.T) {
 		r := usingJournal(t, logs, 64<<20)

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/storage/tail"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/suite"
@@ -25,8 +26,9 @@ import (
 
 // journalCrash appends to three logs in two log directories with very small journals, and truncates,
 // compacts, recovers, deletes and moves them, without waiting for syncs. It also switches between the
-// journal and rounds of direct syncs. Before disk operations it simulates a power failure, and more of them
-// during the replay that follows. On each resulting disk:
+// journal and rounds of direct syncs, and varies the memory for tails. A run ends with a clean stop, a full disk, or
+// failing writes of the segments. Before disk operations it simulates a power failure or kill -9, and more power
+// failures during the replay that follows. On each resulting disk:
 //
 // CHECK 1: every flushed batch is present.
 // CHECK 2: nothing is present that a completed operation removed, or that was never written.
@@ -38,6 +40,7 @@ type journalCrash struct {
 	mem   *vfs.Mem
 	fs    *vfs.Injected
 	bytes int64
+	tails tail.Budget
 	dirs  []*LogDir
 	seq   int
 
@@ -46,10 +49,11 @@ type journalCrash struct {
 	oneIn    int // a power failure precedes one in this many operations
 	parts    [3]journalPart
 	failures []powerFailure
+	isFaulty bool // writes of segments fail
 	stats    *journalStats
 }
 
-type journalStats struct{ failures, inReplay, restored, reused int }
+type journalStats struct{ failures, inReplay, restored, reused, killedWithTails, fullWithTails, failedTails int }
 
 // journalPart is the model of one log. Its slices are never modified in place.
 type journalPart struct {
@@ -67,6 +71,9 @@ type powerFailure struct {
 	disk   *vfs.Mem
 	before string
 	parts  [3]journalPart
+
+	isKill      bool // the machine has kept running
+	mayBeFaulty bool // a write of a segment may have failed, so the directory need not count as complete
 }
 
 const compactedPart = 2
@@ -111,7 +118,8 @@ func TestPowerFailureWithTheJournal(t *testing.T) {
 		}
 	}
 	t.Logf("%+v", stats)
-	if len(seeds) >= 10 && (stats.restored == 0 || stats.inReplay == 0 || stats.reused == 0) {
+	if len(seeds) >= 10 && (stats.restored == 0 || stats.inReplay == 0 || stats.reused == 0 ||
+		stats.killedWithTails == 0 || stats.fullWithTails == 0 || stats.failedTails == 0) {
 		t.Errorf("the runs did not exercise the journal: %+v", stats)
 	}
 }
@@ -122,16 +130,20 @@ func (c *journalCrash) run() error {
 	if c.rng.IntN(4) == 0 {
 		c.bytes += 4 * usualLimit // room for the writes that only highLimit journals
 	}
+	c.tails.SetLimit([]int64{0, 16 << 10, 1 << 20, 1 << 20, 1 << 20}[c.rng.IntN(5)])
 	c.open()
 	c.mem.OnOp(c.hook)
 	for range 70 {
 		c.step()
 	}
-	c.close()
+	[]func(){c.close, c.fillDisk, c.failSegments}[c.rng.IntN(3)]()
+	if used := c.tails.Used(); used != 0 {
+		return fmt.Errorf("closed logs have %d bytes of tails", used)
+	}
 	c.mem.OnOp(nil)
 	for _, f := range c.failures {
 		if err := c.verify(f, true); err != nil {
-			return fmt.Errorf("power failure before %s: %w", f.before, err)
+			return fmt.Errorf("crash before %s (kill -9: %t): %w", f.before, f.isKill, err)
 		}
 	}
 	return nil
@@ -144,11 +156,12 @@ func (c *journalCrash) must(err error) {
 	}
 }
 
-func openJournaled(fsys vfs.FS, bytes int64) (dirs []*LogDir, err error) {
+func (c *journalCrash) openDirs(fsys vfs.FS, boot string) (dirs []*LogDir, err error) {
 	for _, path := range []string{"/a", "/b"} {
 		cfg := testLogDirConfig(fsys)
 		cfg.Path = path
-		cfg.Journal = JournalConfig{Bytes: bytes, MinPartitions: 1}
+		cfg.Boot = boot
+		cfg.Journal = JournalConfig{Bytes: c.bytes, MinPartitions: 1, Tails: &c.tails}
 		f, err := OpenLogDir(cfg)
 		if err != nil {
 			return dirs, err
@@ -169,7 +182,7 @@ func openAnywhere(dirs []*LogDir, i int) (*Log, error) {
 
 func (c *journalCrash) open() {
 	var err error
-	c.dirs, err = openJournaled(c.fs, c.bytes)
+	c.dirs, err = c.openDirs(c.fs, "first")
 	c.must(err)
 	for _, f := range c.dirs {
 		size := c.bytes / int64(2+c.rng.IntN(3))
@@ -211,12 +224,7 @@ func (c *journalCrash) hook(op vfs.Op) {
 		c.stats.reused++
 	}
 	if c.hookRng.IntN(oneIn) == 0 {
-		f := powerFailure{before: op.String(), parts: c.parts}
-		for i := range f.parts {
-			f.parts[i].flushed = f.parts[i].l.FlushedOffset()
-		}
-		f.disk = c.mem.CrashClone(c.hookRng)
-		c.failures = append(c.failures, f)
+		c.crashLocked(op.String(), c.hookRng.IntN(3) == 0)
 	}
 	if op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir {
 		delay = c.hookRng.IntN(2) * c.hookRng.IntN(60)
@@ -225,6 +233,75 @@ func (c *journalCrash) hook(op vfs.Op) {
 	for range delay {
 		runtime.Gosched()
 	}
+}
+
+func (c *journalCrash) crashLocked(before string, isKill bool) {
+	f := powerFailure{before: before, parts: c.parts, isKill: isKill, mayBeFaulty: c.isFaulty}
+	for i := range f.parts {
+		f.parts[i].flushed = f.parts[i].l.FlushedOffset()
+	}
+	if !isKill {
+		f.disk = c.mem.CrashClone(c.hookRng)
+	} else if f.disk = c.mem.KillClone(); c.tails.Used() > 0 {
+		c.stats.killedWithTails++
+	}
+	c.failures = append(c.failures, f)
+}
+
+// crashBothWays simulates a power failure and kill -9 now.
+func (c *journalCrash) crashBothWays(before string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.crashLocked(before, false)
+	c.crashLocked(before, true)
+}
+
+// growTail makes journaled appends to the first log, and reports whether any log then has a tail.
+func (c *journalCrash) growTail() bool {
+	l := c.parts[0].l
+	l.disk.meter.setLimit(highLimit)
+	for range 5 {
+		c.append(0)
+		awaitFlushed(c.t, l)
+	}
+	return c.tails.Used() > 0
+}
+
+// fillDisk lets another program take all free space. The tails must still fit.
+func (c *journalCrash) fillDisk() {
+	if c.growTail() {
+		c.stats.fullWithTails++
+	}
+	for _, p := range c.parts {
+		awaitFlushed(c.t, p.l)
+	}
+	total, usable, err := c.mem.Space("/a")
+	c.must(err)
+	c.mem.SetSpace(total - usable)
+	for _, p := range c.parts {
+		c.must(p.l.active().writeTail(p.l.disk))
+	}
+	c.must(c.parts[0].l.Sync(c.t.Context()))
+	c.mem.SetSpace(total)
+	c.crashBothWays("the end of a full disk")
+	c.close()
+}
+
+// failSegments makes every write of a segment stop halfway, and then syncs the logs.
+func (c *journalCrash) failSegments() {
+	hasTails := c.growTail()
+	c.change(0, func(*journalPart) { c.isFaulty = true })
+	cause := []error{syscall.EIO, syscall.ENOSPC}[c.rng.IntN(2)]
+	c.fs.Add(vfs.Rule{Kind: vfs.OpWrite, Path: "*" + format.LogSuffix, Short: true, Err: cause})
+	for _, p := range c.parts {
+		if errors.Is(p.l.Sync(c.t.Context()), ErrFailed) && hasTails {
+			c.stats.failedTails++
+		}
+	}
+	for _, f := range c.dirs {
+		_ = f.Close(7) // a failed directory returns its error
+	}
+	c.crashBothWays("the end of a failed disk")
 }
 
 func (c *journalCrash) step() {
@@ -397,10 +474,16 @@ func (c *journalCrash) verify(f powerFailure, again bool) (err error) {
 		defer mu.Unlock()
 		restored = restored || op.Kind == vfs.OpWrite && strings.HasSuffix(op.Path, format.LogSuffix)
 		if again && c.hookRng.IntN(24) == 0 {
-			later = append(later, powerFailure{disk.CrashClone(c.hookRng), op.String(), f.parts})
+			later = append(later, powerFailure{
+				disk: disk.CrashClone(c.hookRng), before: op.String(), parts: f.parts, mayBeFaulty: f.mayBeFaulty,
+			})
 		}
 	})
-	dirs, err := openJournaled(disk, c.bytes)
+	boot := "second"
+	if f.isKill {
+		boot = "first"
+	}
+	dirs, err := c.openDirs(disk, boot)
 	disk.OnOp(nil)
 	defer func() {
 		for _, d := range dirs {
@@ -416,7 +499,7 @@ func (c *journalCrash) verify(f powerFailure, again bool) (err error) {
 		c.stats.restored++
 	}
 	for _, d := range dirs {
-		if whole, epoch := d.Complete(); !whole || epoch != 7 {
+		if whole, epoch := d.Complete(); (!whole || epoch != 7) && !f.mayBeFaulty {
 			return fmt.Errorf("%s: complete = %t in epoch %d", d.path, whole, epoch)
 		}
 	}

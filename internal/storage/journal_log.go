@@ -60,6 +60,18 @@ func (w *writer) journalSize() int64 {
 	return max(w.bytes, w.typical)
 }
 
+// mayHold reports whether the pending write may stay in memory, in the tail of the log's active segment (package tail).
+// That pays only if the journal is going to take the write, as it took the previous write. If the journal then declines,
+// the sync of the segment writes the tail before the write is acknowledged.
+//
+// The write must lie within preallocated blocks, so that the tail fits on the disk even if another program fills it. A
+// write of a tail that fails nevertheless takes the log directory offline, like a failed write-back by the kernel, and
+// the journal keeps the records (invariant J1).
+func (w *writer) mayHold(l *Log) bool {
+	return w.journaled && l.journal.guard != 0 && l.cfg.FlushMessages == 1 && l.disk.tails.Budget.AllowsTails() &&
+		w.bytes <= l.disk.meter.limit.Load() && l.active().size+w.bytes <= w.allocated
+}
+
 // journalWrite offers the write that has just been published to the journal. from is the log end
 // offset before it. If journalWrite returns false, the caller must sync the segment.
 func (l *Log) journalWrite(from model.Offset) bool {

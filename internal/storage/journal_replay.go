@@ -19,8 +19,8 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// After a power failure, an acknowledged batch may be in the write-ahead journal (journal.go) but not in its segment,
-// which had not been synced yet. Replay copies such batches back. Each journal entry holds the bytes of one write and
+// After a crash, an acknowledged batch may be in the write-ahead journal (journal.go) but not in its segment, which had
+// not been written or synced yet. Replay copies such batches back. Each journal entry holds the bytes of one write and
 // their position. It is valid only while its guard, an empty file in the partition's directory, exists: a log removes
 // its guard before it truncates or replaces segments.
 //
@@ -130,12 +130,17 @@ func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview b
 		remove = r.quarantine
 	}
 	return r, removeJournal(fsys, path, remove, func() error {
-		if !announced {
+		isCorrupt := len(r.Corrupt) > 0
+		if last == nil || !announced && !isCorrupt {
 			return nil
 		}
 		last.Journal = false
 		// After a complete replay, the segments alone have every acknowledged record.
-		last.Synced = len(r.Corrupt) == 0 && !clean
+		last.Synced = !isCorrupt && !clean
+		// Otherwise the page cache does not have them all either, because the tails in memory died with the process.
+		if isCorrupt {
+			last.Boot = ""
+		}
 		return writeIncarnation(fsys, path, last)
 	})
 }
@@ -176,7 +181,7 @@ func (r *Replay) open(fsys vfs.FS, path string, required bool) (files []vfs.File
 				r.Corrupt[name] = format.Corruptf(
 					-1,
 					model.NoOffset,
-					"after a power failure, acknowledged records may be missing from this log directory",
+					"acknowledged records may be missing from this log directory",
 					"the journal file is missing",
 				)
 			}
@@ -385,14 +390,13 @@ func (f *LogDir) replay(c LogDirConfig) error {
 		return err
 	}
 	for name, fault := range r.Corrupt {
-		c.Log.Error(
-			"corrupt journal; if the machine lost power, acknowledged records may be missing from this log directory",
+		c.Log.Error("corrupt journal; acknowledged records may be missing from this log directory",
 			"file", name, "position", fault.Pos, "error", fault.What)
 		c.Events.Record(destructive.Event{Cause: destructive.Corruption.Because("the journal " + name + " is corrupt")})
 	}
 	if r.Unreplayed > 0 {
 		c.Log.Warn("another program opened this log directory before its journal was replayed; "+
-			"if the machine had lost power, acknowledged records are missing from it",
+			"acknowledged records are missing from it",
 			"log_dir", c.Path, "bytes", r.Unreplayed)
 		cause := destructive.TornTail.Because("another program opened " + c.Path + " before its journal was replayed")
 		c.Events.Record(destructive.Event{Cause: cause, Bytes: r.Unreplayed})

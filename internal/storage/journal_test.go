@@ -34,6 +34,9 @@ type journalRig struct {
 	stoppedClock               atomic.Int64 // in Unix milliseconds; 0 for the real time
 }
 
+// rigBoot is the boot ID under which a journalRig runs.
+const rigBoot = "first"
+
 func newJournalRig(t *testing.T, partitions int, c JournalConfig) *journalRig {
 	r := &journalRig{t: t, mem: vfs.NewMem()}
 	r.fs = vfs.Inject(r.mem)
@@ -55,6 +58,7 @@ func newJournalRig(t *testing.T, partitions int, c JournalConfig) *journalRig {
 	})
 	cfg := testLogDirConfig(r.fs)
 	cfg.Journal = c
+	cfg.Boot = rigBoot
 	cfg.Now = func() time.Time {
 		if stopped := r.stoppedClock.Load(); stopped != 0 {
 			return time.UnixMilli(stopped)

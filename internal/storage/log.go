@@ -199,6 +199,9 @@ type Log struct {
 	// inRound means that the log waits for the next round of syncs; guarded by rounds.mu.
 	inRound bool
 
+	// inWriteback means that the log waits for a write-back; guarded by writeback.mu.
+	inWriteback bool
+
 	// uncleanable is set once a rewrite of the log's segments has failed; guarded by mu.
 	uncleanable bool
 
@@ -319,6 +322,11 @@ func (l *Log) SetConfigLater(c LogConfig) {
 
 func (l *Log) setConfig(c LogConfig) {
 	l.disk.noteFlushPolicy(c)
+	// The records of a log without syncs count as flushed at once, and must then survive kill -9. A failure reaches the
+	// log's owner through Notify.Failed.
+	if c.withDefaults().FlushMessages != 1 && l.active().writeTail(l.disk) != nil {
+		return
+	}
 	end := l.EndOffset()
 	l.mu.Lock()
 	if l.cfg.Compact && !c.Compact {

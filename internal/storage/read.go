@@ -90,11 +90,11 @@ func (c *Chunk) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// File returns the file and position to pass to sendfile. f is nil if the chunk is empty or is not
-// backed by an OS file. It must not be used after Close.
+// File returns the file and position to pass to sendfile. f is nil if the chunk is empty, is not
+// backed by an OS file, or ends in the segment's tail in memory. It must not be used after Close.
 func (c *Chunk) File() (f *os.File, off int64) {
 	switch {
-	case c.h != nil:
+	case c.h != nil && c.h.f.IsWritten(c.off+c.n):
 		return c.h.f.OSFile(), c.off
 	case c.src != nil:
 		return c.src.OSFile(), c.off

@@ -47,7 +47,7 @@ func (l *Log) chooseReadAhead(h *handle, from model.Offset) (withheld bool) {
 	}
 	withheld = l.disk.producing.Load()
 	if h.noReadAhead.Swap(withheld) != withheld {
-		vfs.SetReadAhead(h.f, !withheld)
+		vfs.SetReadAhead(h.f.File, !withheld)
 	}
 	return withheld
 }

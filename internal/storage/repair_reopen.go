@@ -91,6 +91,9 @@ func (r *Repair) checkSegmentSizes() error {
 	gen := l.gen
 	l.mu.Unlock()
 	for _, v := range views {
+		if err := v.s.writeTail(l.disk); err != nil {
+			return err
+		}
 		info, err := l.disk.fs.Stat(l.name(v.s.base, format.LogSuffix))
 		if err == nil && info.Size() < v.size {
 			err = fmt.Errorf("%w: segment %d has %d bytes, expected %d",

@@ -121,6 +121,9 @@ func (s segmentScrub) verify(ctx context.Context) error {
 	if err := s.pace.take(ctx, scrubSegmentCost); err != nil {
 		return err
 	}
+	if err := s.view.s.writeTail(s.log.disk); err != nil {
+		return err
+	}
 	f, err := s.log.disk.fs.Open(s.log.name(s.view.s.base, format.LogSuffix))
 	if err != nil {
 		return err

@@ -24,8 +24,8 @@ const noTime = -1
 type segment struct {
 	base model.Offset // INV: every offset in it is >= base and < the next segment's base
 
-	// size is the total size of the batches that readers may see. The file may be larger while a write is in progress.
-	// synced is how many of these bytes are durable.
+	// size is the total size of the batches that readers may see. The file may be larger while a write is in progress,
+	// and smaller by its tail in memory. synced is how many of these bytes are durable.
 	size, synced int64
 
 	// file can be loaded and pinned without holding Log.mu.
@@ -103,6 +103,20 @@ func (l *Log) acquire(slot *atomic.Pointer[handle], base model.Offset, suffix st
 func (s *segment) relative(o model.Offset) (int32, bool) {
 	d := int64(o - s.base)
 	return int32(d), d >= 0 && d <= math.MaxInt32
+}
+
+// writeTail makes the segment's file complete, for a caller that accesses the file by its name. Whatever uses the
+// segment's handle sees the tail, and needs no such call. An error has failed the log directory.
+func (s *segment) writeTail(disk *Syncer) error {
+	// A file with a tail has unsynced data, and so stays open (invariant D5).
+	h := s.file.Load()
+	if h == nil {
+		return nil
+	}
+	if err := h.f.WriteOut(); err != nil {
+		return disk.fail(err)
+	}
+	return nil
 }
 
 // closeFiles closes each of the segment's files as soon as it is no longer in use.

@@ -420,10 +420,13 @@ func closeAll(files []vfs.File) {
 
 // sync makes a segment's data durable.
 func (f *syncFile) sync() error {
-	if f.spare != nil {
-		return f.spare.Sync()
+	if f.spare == nil {
+		return f.h.f.Sync()
 	}
-	return f.h.f.Sync()
+	if err := f.h.f.WriteOut(); err != nil {
+		return err
+	}
+	return f.spare.Sync()
 }
 
 // runJob syncs the segment data and the metadata that recovery needs to find it (invariant D1).

@@ -165,5 +165,5 @@ func (l *Log) startWriteback() {
 		return
 	}
 	defer h.unpin()
-	vfs.StartWriteback(h.f)
+	vfs.StartWriteback(h.f.File)
 }

@@ -16,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/destructive"
+	"ottla.dev/ottla/internal/storage/tail"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/sys/wakeup"
@@ -99,6 +100,9 @@ type Syncer struct {
 
 	journal *journal // nil if it is disabled, or if the Syncer does not belong to a LogDir
 	meter   *meter   // nil without a journal
+
+	tails     tail.Timer
+	writeback writeback
 
 	rounds   rounds
 	lastSync atomic.Int64 // when a segment or the journal was last synced, in Unix nanoseconds

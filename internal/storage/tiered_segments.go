@@ -80,6 +80,9 @@ func (l *Log) SegmentModified(base model.Offset) (time.Time, error) {
 	if s.base == base && modified != 0 {
 		return time.UnixMilli(modified), nil
 	}
+	if err := s.writeTail(l.disk); err != nil {
+		return time.Time{}, err
+	}
 	info, err := l.disk.fs.Stat(l.name(base, format.LogSuffix))
 	if err != nil {
 		return time.Time{}, err

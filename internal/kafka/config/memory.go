@@ -1,8 +1,8 @@
 package config
 
 // Memory is the memory limit of the node's process in bytes (Go's soft memory limit); 0 means
-// unlimited. The budgets for requests, fetch sessions and the log cleaner are fractions of it, so
-// that a small container makes a node slower instead of running it out of memory. At 1 GiB every
+// unlimited. The budgets for requests, fetch sessions, tails and the log cleaner are fractions of it,
+// so that a small container makes a node slower instead of running it out of memory. At 1 GiB every
 // budget reaches its maximum, because further memory is more useful as page cache.
 type Memory int64
 
@@ -36,6 +36,10 @@ func (m Memory) Decoded(c *Config) int64 {
 
 // Sessions returns the byte budget for all fetch sessions.
 func (m Memory) Sessions() int64 { return m.share(8, 128<<20) }
+
+// Tails returns the byte budget for the journaled batches that have not been written to their segments yet. The garbage
+// collector lets the heap grow by twice as much.
+func (m Memory) Tails() int64 { return m.share(16, 48<<20) }
 
 // Keys returns the byte budget for the key maps of all logs being compacted:
 // log.cleaner.dedupe.buffer.size if that is set explicitly.

@@ -104,7 +104,7 @@ func (k *Checker) previewJournal(r *LogDir) error {
 			r,
 			filepath.Join(k.Path, format.JournalName(0)),
 			fmt.Sprintf("another program opened the logs before the journal was replayed; "+
-				"if the machine had lost power, they lack %d bytes of acknowledged batches", replay.Unreplayed),
+				"they lack %d bytes of acknowledged batches", replay.Unreplayed),
 		)
 	}
 	// A start restores these bytes. They are reported because a downgrade or a return to Kafka would not.

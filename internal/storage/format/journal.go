@@ -163,7 +163,7 @@ func ReadJournalHeader(f io.ReaderAt) (JournalHeader, error) {
 	return journalHeaderAt(b[8:]), nil
 }
 
-const journalLoss = "after a power failure, acknowledged records may be missing from this log directory"
+const journalLoss = "acknowledged records may be missing from this log directory"
 
 // ScanJournal calls visit for each entry of a journal file, in order, with the entry's batches and
 // their position in the file. The bytes are valid only during the call.

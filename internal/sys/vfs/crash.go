@@ -23,10 +23,16 @@ const sector = 512
 //
 // The result is deterministic for a given r and history of operations. If r is nil, only synced
 // state survives.
-func (m *Mem) CrashClone(r *rand.Rand) *Mem {
+func (m *Mem) CrashClone(r *rand.Rand) *Mem { return m.clone(&crash{r: r}) }
+
+// KillClone is like CrashClone for a killed process: every change survives. In the result, all changes are synced.
+func (m *Mem) KillClone() *Mem { return m.clone(&crash{keepsAll: true}) }
+
+func (m *Mem) clone(c *crash) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := &crash{r: r, kept: map[*dirNode]int{}, out: NewMem()}
+	c.kept = map[*dirNode]int{}
+	c.out = NewMem()
 	c.out.total.Store(m.total.Load())
 	c.visit(m.root)
 	c.reconcileRenames()
@@ -36,7 +42,8 @@ func (m *Mem) CrashClone(r *rand.Rand) *Mem {
 
 // crash holds the state of one CrashClone call.
 type crash struct {
-	r *rand.Rand // if nil, only synced state survives
+	r        *rand.Rand // if nil, only synced state survives
+	keepsAll bool       // the process was killed, and the machine keeps running
 	// kept is the number of changes in each directory's log that survive.
 	kept map[*dirNode]int
 	dirs []*dirNode // the keys of kept, in visit order
@@ -51,7 +58,9 @@ func (c *crash) visit(d *dirNode) {
 	}
 	c.kept[d] = 0
 	c.dirs = append(c.dirs, d)
-	if c.r != nil && len(d.log) > 0 {
+	if c.keepsAll {
+		c.kept[d] = len(d.log)
+	} else if c.r != nil && len(d.log) > 0 {
 		switch c.r.IntN(3) {
 		case 0: // no change survives
 		case 1:
@@ -130,6 +139,9 @@ func (c *crash) dir(d *dirNode) *dirNode {
 // file returns a copy of a file in its post-crash state.
 func (c *crash) file(n *fileNode) *fileNode {
 	out := &fileNode{disk: n.survivor(c.r), mode: n.mode, mod: n.mod, links: 1}
+	if c.keepsAll {
+		out.disk = n.cur.snapshot()
+	}
 	out.cur = out.disk.snapshot()
 	c.out.used.Add(out.usage())
 	return out

@@ -13,7 +13,7 @@ var innerLayers = map[string]string{
 	"internal/kafka": "model keyhash producerepoch deadletter footprint ottlatag < config feature condition " +
 		"connecttopic activity rebalance sharewait opentxn pseudotopic < " +
 		"batch record configcheck destructive < quota txnlog erased < wire",
-	"internal/storage": "scan < format < cleanup producer < . < ballast check dump",
+	"internal/storage": "scan < format < cleanup producer tail < . < ballast check dump",
 	"internal/metadata": "image operation migrate status samples reportop < trash history storemark defaults gap " +
 		"backupop balance integrity mirror deleteduser slowness < secrettopic stale erasure succession topicpolicy " +
 		"waited < " +
