@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -24,6 +26,7 @@ type broker struct {
 	kind string   // "ottla" or "kafka"
 	in   []string // a command prefix, for example to run it in a network namespace
 	exe  string   // the Ottla binary; empty means the core build of this tree
+	http string   // the address of Ottla's metrics
 }
 
 // newNode returns a broker in a temporary directory. It is neither configured nor started.
@@ -129,7 +132,8 @@ func (b *broker) launch(t *testing.T) {
 	if exe == "" {
 		exe = testbed.CoreOttla(t)
 	}
-	serve := []string{exe, "serve", b.Properties, "--set", "ottla.http.listener=" + testbed.FreeAddr(t)}
+	b.http = testbed.FreeAddr(t)
+	serve := []string{exe, "serve", b.Properties, "--set", "ottla.http.listener=" + b.http}
 	b.launchWith(t, slices.Concat(b.in, serve)...)
 }
 
@@ -145,6 +149,40 @@ func (b *broker) stop(t *testing.T) {
 	t.Helper()
 	testbed.Stop(t, b.Process)
 }
+
+// metric reads a metric of an Ottla broker.
+func (b *broker) metric(t *testing.T, name string) float64 {
+	t.Helper()
+	resp, err := http.Get("http://" + b.http + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(body)) {
+		if text, ok := strings.CutPrefix(line, name+" "); ok {
+			var n float64
+			if _, err := fmt.Sscan(text, &n); err != nil {
+				t.Fatal(err)
+			}
+			return n
+		}
+	}
+	return 0
+}
+
+// killWhenIdle kills the broker once its segments have all records. Until then, Ottla has the newest records only in
+// its journal, which Apache Kafka cannot replay.
+func (b *broker) killWhenIdle(t *testing.T) {
+	t.Helper()
+	wait.Until(t, "all tails are written", func() bool { return b.kind != "ottla" || b.metric(t, tailBytes) == 0 })
+	b.Kill()
+}
+
+const tailBytes = "ottla_log_tail_bytes"
 
 // newClient returns a franz-go client with the options common to all tests and the credentials for
 // addr.

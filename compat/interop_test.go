@@ -92,7 +92,7 @@ func interop(t *testing.T, first string, turns []turn) {
 			checkLogDirLock(t, b)
 		}
 		if turn.kill {
-			b.Kill()
+			b.killWhenIdle(t)
 			tear(t, b.Data)
 		} else {
 			b.stop(t)

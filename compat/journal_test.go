@@ -15,7 +15,7 @@ import (
 )
 
 // While the journal is in use, the segments alone are complete after a clean shutdown and after
-// kill -9, so the first release and Apache Kafka serve every record. They also revoke the journal's
+// kill -9 of an idle node, so the first release and Apache Kafka serve every record. They also revoke the journal's
 // entries, which are therefore not replayed over what they write.
 func TestOtherProgramsOpenALogDirThatUsesTheJournal(t *testing.T) {
 	fullOnly(t)
@@ -29,13 +29,35 @@ func TestOtherProgramsOpenALogDirThatUsesTheJournal(t *testing.T) {
 	}
 }
 
+const journalSettings = "ottla.log.journal.mode=on\nottla.log.journal.min.partitions=1"
+
+// After kill -9 of a busy node, its newest records are only in the journal. A rollback must not lose them.
+func TestKillAndRollBackWithRecordsOnlyInTheJournal(t *testing.T) {
+	fullOnly(t)
+	if run.target != "ottla" {
+		t.Skip("this is about Ottla's journal")
+	}
+	exe := testbed.OttlaAt(t, "1.2.0")
+	b := newBrokerOf(t, "ottla", "log.retention.ms=-1", journalSettings)
+	b.createTopic(t, "orders", 1)
+	written := 0
+	wait.Until(t, "a batch stays in memory", func() bool {
+		produceSome(t, b, "orders", written, 20, kgo.NoCompression())
+		written += 20
+		return b.metric(t, tailBytes) > 0
+	})
+	b.Kill()
+	b.exe = exe
+	b.become(t, "ottla")
+	b.checkNumbered(t, written)
+}
+
 func handOverJournal(t *testing.T, other string, kill bool) {
-	const settings = "ottla.log.journal.mode=on\nottla.log.journal.min.partitions=1"
 	var exe string
 	if other == "ottla" {
 		exe = testbed.OttlaAt(t, "0.1.0") // it has no journal
 	}
-	b := newBrokerOf(t, "ottla", "log.retention.ms=-1", settings)
+	b := newBrokerOf(t, "ottla", "log.retention.ms=-1", journalSettings)
 	b.createTopic(t, "orders", 1)
 	written := 0
 	write := func() {
@@ -56,14 +78,14 @@ func handOverJournal(t *testing.T, other string, kill bool) {
 	}
 	left := 0
 	if kill {
-		b.Kill()
+		b.killWhenIdle(t)
 		left = 2
 	} else {
 		b.stop(t)
 	}
 	text, err := os.ReadFile(b.Properties)
 	if err == nil { // the first release rejects properties that it does not know
-		err = os.WriteFile(b.Properties, []byte(strings.Replace(string(text), settings, "", 1)), 0o644)
+		err = os.WriteFile(b.Properties, []byte(strings.Replace(string(text), journalSettings, "", 1)), 0o644)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -10,9 +10,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"io"
 	"math/big"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -367,39 +365,6 @@ func nodeScript(script string) externalDriver {
 		command[len(command)-1] = repoFile(t, "node/"+script)
 		return command
 	}}
-}
-
-// metric reads one of the broker's metrics.
-func (s *secureBroker) metric(t *testing.T, name string) float64 {
-	t.Helper()
-	out, err := os.ReadFile(filepath.Join(s.Dir, "output"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, ok := strings.Cut(string(out), "http://")
-	url, _, _ := strings.Cut(rest, "/")
-	if !ok {
-		t.Fatalf("no address of metrics in\n%s", out)
-	}
-	resp, err := http.Get("http://" + url + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(body)) {
-		if text, ok := strings.CutPrefix(line, name+" "); ok {
-			var n float64
-			if _, err := fmt.Sscan(text, &n); err != nil {
-				t.Fatal(err)
-			}
-			return n
-		}
-	}
-	return 0
 }
 
 // franzSecure is the franz-go equivalent of python/secure.py.
