@@ -123,8 +123,8 @@ func (n *Node) followControllerConfigs(ctx context.Context) error {
 // applied applies a new metadata image to the components outside package broker.
 func (n *Node) applied(img *image.Image, d *image.Delta) {
 	n.security.Apply(img, d)
-	// A cluster adopts the defaults only when its migration is finished. Until then Apache Kafka, which cannot replay the
-	// journal, may have to open the segments after kill -9.
+	// A cluster adopts the defaults only when its migration is finished. Until then Apache Kafka, which cannot replay
+	// the journal, may have to open the segments after kill -9.
 	if defaults.Adopted(img) {
 		n.tails.SetLimit(n.cfg.Memory.Tails())
 	}

@@ -62,8 +62,8 @@ func (l *Log) commit() {
 	}
 }
 
-// write appends the staged batches to the segment's file, or to its tail in memory. After an error, the segment contains
-// none of them.
+// write appends the staged batches to the segment's file, or to its tail in memory. After an error, the segment
+// contains none of them.
 func (l *Log) write() error {
 	w := l.writer
 	s := l.active()

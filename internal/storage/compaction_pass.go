@@ -481,7 +481,8 @@ func (r *cleaning) write(ctx context.Context, o *output, b batch.Batch) error {
 		return r.writeError(err)
 	}
 	if justFlushed := len(o.buf) == 0; justFlushed && !r.resumed.IsZero() {
-		vfs.StartWriteback(o.h.f.File) // otherwise the final sync would queue a whole segment ahead of the producers' syncs
+		// Otherwise the final sync would queue a whole segment ahead of the producers' syncs.
+		vfs.StartWriteback(o.h.f.File)
 	}
 	r.written += int64(len(b))
 	return r.throttle(ctx, int64(len(b)))

@@ -30,8 +30,8 @@ type extent struct {
 	id model.UUID // topic ID
 
 	// Offsets in [start, synced) were on disk, in a segment or in the journal. Offsets below written were on disk or
-	// in the page cache, which outlives the process. syncedEpoch and writtenEpoch are the leader epochs of the records at
-	// synced-1 and written-1.
+	// in the page cache, which outlives the process. syncedEpoch and writtenEpoch are the leader epochs of the records
+	// at synced-1 and written-1.
 	start, synced, written    model.Offset
 	syncedEpoch, writtenEpoch model.Epoch
 

@@ -240,9 +240,12 @@ func (c *journalCrash) crashLocked(before string, isKill bool) {
 	for i := range f.parts {
 		f.parts[i].flushed = f.parts[i].l.FlushedOffset()
 	}
-	if !isKill {
+	if isKill {
+		f.disk = c.mem.KillClone()
+	} else {
 		f.disk = c.mem.CrashClone(c.hookRng)
-	} else if f.disk = c.mem.KillClone(); c.tails.Used() > 0 {
+	}
+	if isKill && c.tails.Used() > 0 {
 		c.stats.killedWithTails++
 	}
 	c.failures = append(c.failures, f)

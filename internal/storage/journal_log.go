@@ -61,8 +61,8 @@ func (w *writer) journalSize() int64 {
 }
 
 // mayHold reports whether the pending write may stay in memory, in the tail of the log's active segment (package tail).
-// That pays only if the journal is going to take the write, as it took the previous write. If the journal then declines,
-// the sync of the segment writes the tail before the write is acknowledged.
+// That pays only if the journal is going to take the write, as it took the previous write. If the journal then
+// declines, the sync of the segment writes the tail before the write is acknowledged.
 //
 // The write must lie within preallocated blocks, so that the tail fits on the disk even if another program fills it. A
 // write of a tail that fails nevertheless takes the log directory offline, like a failed write-back by the kernel, and

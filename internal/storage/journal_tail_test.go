@@ -59,12 +59,15 @@ func TestAReaderGetsTheTailFromMemory(t *testing.T) {
 
 func TestWhateverNeedsTheFileWritesTheTail(t *testing.T) {
 	for what, do := range map[string]func(*Log) error{
-		"a scrub":               func(l *Log) error { return l.Repair().Scrub(t.Context(), nil) },
-		"a repair":              func(l *Log) error { return l.Repair().checkSegmentSizes() },
-		"the modification time": func(l *Log) error { _, err := l.SegmentModified(0); return err },
-		"a sync":                func(l *Log) error { return l.Sync(t.Context()) },
-		"a roll":                func(l *Log) error { return l.Roll(0) },
-		"a large batch":         func(l *Log) error { return put(l, &Append{Batch: sized(highLimit)}).Err },
+		"a scrub":       func(l *Log) error { return l.Repair().Scrub(t.Context(), nil) },
+		"a repair":      func(l *Log) error { return l.Repair().checkSegmentSizes() },
+		"a sync":        func(l *Log) error { return l.Sync(t.Context()) },
+		"a roll":        func(l *Log) error { return l.Roll(0) },
+		"a large batch": func(l *Log) error { return put(l, &Append{Batch: sized(highLimit)}).Err },
+		"the modification time": func(l *Log) error {
+			_, err := l.SegmentModified(0)
+			return err
+		},
 		"the end of syncs": func(l *Log) error {
 			l.SetConfigLater(LogConfig{FlushMessages: Never})
 			return put(l, &Append{Batch: plain(1, 1000, "small")}).Err

@@ -10,8 +10,8 @@ import (
 // keeps that queue short.
 //
 // A checkpoint spreads its syncs over time (journal_checkpoint.go). With only six busy partitions, each of these syncs
-// would still write 10 MB. A log therefore asks for a write-back after every writebackBytes. The partitions of an evenly
-// loaded topic all ask at the same moment, so a log directory serves one of them at a time.
+// would still write 10 MB. A log therefore asks for a write-back after every writebackBytes. The partitions of an
+// evenly loaded topic all ask at the same moment, so a log directory serves one of them at a time.
 
 // writebackBytes is the size of a log's journaled writes after which it asks for a write-back. The checkpoints come
 // first if a hundred logs or more share the load. A smaller size would add syncs for these logs.

@@ -27,7 +27,7 @@ type copySpace struct {
 
 	// needsSizes is set if a copy is due, and awaitsReports if it could not be checked.
 	needsSizes, awaitsReports bool
-	// These maps have the brokers whose lack of space holds up the growth of replication factors, and the moves of tasks.
+	// The brokers whose lack of space holds up the growth of replication factors, and the moves of tasks.
 	growth, tasks map[model.NodeID]*balance.Shortage
 }
 

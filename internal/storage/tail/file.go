@@ -49,7 +49,8 @@ func (f *File) Hold(t *Timer, bufs [][]byte, off int64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.from == f.to {
-		f.from, f.to = off, off
+		f.from = off
+		f.to = off
 	}
 	if off != f.to {
 		panic("BUG: tail: the bytes to hold do not continue the tail")
@@ -120,7 +121,8 @@ func (f *File) WriteOut() error {
 	f.writing.Lock()
 	defer f.writing.Unlock()
 	f.mu.Lock()
-	from, to := f.from, f.to
+	from := f.from
+	to := f.to
 	vecs := f.vecs[:0]
 	for pos := from; pos < to; {
 		b := f.restOfBlock(pos)

@@ -54,7 +54,8 @@ func TestAFileWithATailReadsLikeAPlainFile(t *testing.T) {
 			switch r := rng.IntN(20); {
 			case r < 15:
 				// Some sizes end exactly at the end of a block.
-				b := randomBytes(rng, []int{rng.IntN(100), rng.IntN(3 * blockSize), blockSize - len(want)%blockSize}[r%3])
+				sizes := []int{rng.IntN(100), rng.IntN(3 * blockSize), blockSize - len(want)%blockSize}
+				b := randomBytes(rng, sizes[r%3])
 				bufs := [][]byte{b[:len(b)/2], b[len(b)/2:]}
 				if !f.Hold(timer, bufs, int64(len(want))) {
 					_, err = f.WriteVec(bufs, int64(len(want)))
@@ -77,7 +78,8 @@ func TestAFileWithATailReadsLikeAPlainFile(t *testing.T) {
 			off := rng.IntN(len(want) + 1)
 			got := make([]byte, 1+rng.IntN(len(want)-off+10))
 			n, err := f.ReadAt(got, int64(off))
-			if end := min(off+len(got), len(want)); !bytes.Equal(got[:n], want[off:end]) || (err == io.EOF) != (n < len(got)) {
+			end := min(off+len(got), len(want))
+			if !bytes.Equal(got[:n], want[off:end]) || (err == io.EOF) != (n < len(got)) {
 				t.Fatalf("seed %d: a read of %d bytes at %d of %d returns %d, %v", s, len(got), off, len(want), n, err)
 			}
 		}
