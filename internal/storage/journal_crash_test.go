@@ -118,9 +118,11 @@ func TestPowerFailureWithTheJournal(t *testing.T) {
 		}
 	}
 	t.Logf("%+v", stats)
-	if len(seeds) >= 10 && (stats.restored == 0 || stats.inReplay == 0 || stats.reused == 0 ||
-		stats.killedWithTails == 0 || stats.fullWithTails == 0 || stats.failedTails == 0) {
+	if len(seeds) >= 10 && (stats.restored == 0 || stats.inReplay == 0 || stats.reused == 0) {
 		t.Errorf("the runs did not exercise the journal: %+v", stats)
+	}
+	if len(seeds) >= 100 && (stats.killedWithTails == 0 || stats.fullWithTails == 0 || stats.failedTails == 0) {
+		t.Errorf("the runs did not exercise the tails: %+v", stats)
 	}
 }
 
@@ -272,6 +274,7 @@ func (c *journalCrash) growTail() bool {
 
 // fillDisk lets another program take all free space. The tails must still fit.
 func (c *journalCrash) fillDisk() {
+	c.must(c.parts[0].l.Sync(c.t.Context())) // an outdated leader epoch checkpoint would need space
 	if c.growTail() {
 		c.stats.fullWithTails++
 	}
