@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // diskBed is a dedicated controller and brokers that each have a replica of the topic "t", with the record "before".
@@ -88,8 +89,13 @@ func (c diskBed) expect(want ...string) {
 func (c diskBed) acceptLoss() {
 	c.T.Helper()
 	a := admin.New(c.Client(), admin.Options{})
-	plan, err := a.PlanLoss(c.Context(), model.TopicPartition{Topic: "t"})
-	must(c.T, err)
+	var plan *admin.Loss
+	var err error
+	// The broker that responds may not have learned yet that another broker has just started.
+	wait.Until(c.T, "a plan that includes all replicas", func() bool {
+		plan, err = a.PlanLoss(c.Context(), model.TopicPartition{Topic: "t"})
+		return err == nil && len(plan.Unavailable) == 0
+	})
 	_, err = a.AcceptLoss(c.Context(), plan)
 	must(c.T, err)
 }

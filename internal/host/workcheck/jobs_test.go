@@ -47,6 +47,7 @@ func startAging(t *testing.T, nodes int, props memcluster.Props) *agingCluster {
 		Cluster:  tiertest.New(t, nodes, all).Cluster,
 		watchers: map[*memcluster.Node]*Watcher{},
 	}}
+	c.AwaitsJobs = true // as in the program; otherwise retention could run between a node's start and watch
 	for _, n := range c.Nodes {
 		n.WallClock = c.now
 	}

@@ -60,6 +60,8 @@ type Cluster struct {
 	Seed uint64
 	// IgnoreBackups lets the cluster form although the Store has backups of its predecessor.
 	IgnoreBackups bool
+	// AwaitsJobs makes retention wait until the test has given a started broker its source of sinks and views.
+	AwaitsJobs bool
 	// Log, if not nil, receives the nodes' log, which the cluster then does not keep.
 	Log slog.Handler
 	// IsExpected, if not nil, accepts errors of stopping a node, such as those of an injected fault.

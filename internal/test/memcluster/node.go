@@ -161,6 +161,7 @@ func (n *Node) Config() (node.Config, error) {
 
 		Membership:    n.Membership,
 		IgnoreBackups: c.IgnoreBackups,
+		AwaitsJobs:    c.AwaitsJobs,
 	}, nil
 }
 

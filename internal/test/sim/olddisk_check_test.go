@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/tier/segment"
@@ -43,6 +44,25 @@ type reportedLoss struct {
 	isFinding bool // health reports the event too
 }
 
+// replayed returns a copy of a disk whose segments also have the batches that are only in its write-ahead journal.
+func (r *rollback) replayed(disk *vfs.Mem) *vfs.Mem {
+	disk = disk.KillClone()
+	for dir := range strings.SplitSeq(r.props["log.dirs"], ",") {
+		if _, err := storage.ReplayJournal(disk, dir, true); err != nil {
+			r.violation("replaying the journal of %s: %v", dir, err)
+		}
+	}
+	return disk
+}
+
+// batches is like world.batches, but includes the journal.
+func (r *rollback) batches(disk *vfs.Mem, p part) []stored {
+	return r.world.batches(r.replayed(disk), p)
+}
+
+// allBatches returns the batches of all partitions on a host's disk, including its journal.
+func (r *rollback) allBatches(h *host) []stored { return storedBelow(r.replayed(h.disk), "/") }
+
 // storedBelow returns the valid batches of all segment files below a directory, except in deleted partitions.
 func storedBelow(disk *vfs.Mem, dir string) (all []stored) {
 	entries, _ := disk.ReadDir(dir)
@@ -66,13 +86,12 @@ func concat(batches []stored) (all []byte) {
 
 func (e *entry) isIn(batches []byte) bool { return bytes.Contains(batches, []byte(e.name)) }
 
-// noteSoundCopies adds the batches of the running sound nodes to soundBatches. After a power failure, their disks
-// could have a batch only in the write-ahead journal.
+// noteSoundCopies adds the batches of the running sound nodes to soundBatches.
 func (r *rollback) noteSoundCopies() {
 	elapse(10 * time.Millisecond) // a follower outside the ISR syncs what it has fetched
 	for _, h := range r.brokers() {
 		if h != r.restored {
-			r.soundBatches = append(r.soundBatches, concat(storedBelow(h.disk, "/"))...)
+			r.soundBatches = append(r.soundBatches, concat(r.allBatches(h))...)
 		}
 	}
 }
@@ -97,7 +116,7 @@ func (r *rollback) noteMetadataChoice(exited []*host, keepExited bool) {
 	r.choices.hasChosenMetadata = true
 	var batches []byte
 	for _, h := range exited {
-		batches = append(batches, concat(storedBelow(h.disk, "/"))...)
+		batches = append(batches, concat(r.allBatches(h))...)
 	}
 	for _, e := range r.entries {
 		e.side = givenUpSide
@@ -264,7 +283,7 @@ const objectPrefix = "s3:"
 // checkDisks checks invariant S24, and returns the batches of all disks and of the object store.
 func (r *rollback) checkDisks(owed []*entry) (files []stored) {
 	for _, h := range r.hosts {
-		files = append(files, storedBelow(h.disk, "/")...)
+		files = append(files, r.allBatches(h)...)
 	}
 	for _, key := range r.cluster.Store.Keys("") {
 		if strings.HasSuffix(key, segment.LogSuffix) {
@@ -346,7 +365,7 @@ func (r *rollback) hasMarkerSetAside(e *entry) bool {
 	return !r.isHarmless(e.part) && slices.ContainsFunc(r.hosts, func(h *host) bool {
 		log := r.batches(h.disk, e.part)
 		at := slices.IndexFunc(log, func(b stored) bool { return e.isIn(b.Batch) })
-		return at >= 0 && slices.ContainsFunc(storedBelow(h.disk, "/"), func(b stored) bool {
+		return at >= 0 && slices.ContainsFunc(r.allBatches(h), func(b stored) bool {
 			return strings.Contains(b.file, path.Join(e.part.String(), format.SetAsideDir)) &&
 				b.Control() && b.BaseOffset() == log[at].NextOffset()
 		})
