@@ -20,7 +20,7 @@ import (
 )
 
 // After a crash, an acknowledged batch may be in the write-ahead journal (journal.go) but not in its segment, which had
-// not been written or synced yet. Replay copies such batches back. Each journal entry holds the bytes of one write and
+// not been written or synced yet. Replay restores the missing batches. A journal entry holds the bytes of a write and
 // their position. It is valid only while its guard, an empty file in the partition's directory, exists: a log removes
 // its guard before it truncates or replaces segments.
 //
@@ -137,7 +137,7 @@ func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview b
 		last.Journal = false
 		// After a complete replay, the segments alone have every acknowledged record.
 		last.Synced = !isCorrupt && !clean
-		// Otherwise the page cache does not have them all either, because the tails in memory died with the process.
+		// With a corrupt journal, the same boot ID proves nothing either: the tails were lost with the process.
 		if isCorrupt {
 			last.Boot = ""
 		}

@@ -98,7 +98,7 @@ func (b *bucket) list(ctx context.Context, prefix, token string, limit int) (obj
 	items, next, err := b.listItems(ctx, query, token)
 	page := objstore.Page{Next: next}
 	for _, item := range items {
-		if objstore.CheckKey(item.Name) == nil { // skips the empty object that Google's console creates for a folder
+		if objstore.CheckKey(item.Name) == nil { // skips the empty objects that Google's console names with a final /
 			page.Objects = append(page.Objects, item.object())
 		}
 	}
